@@ -1,8 +1,7 @@
 """Decides whether an aggregator sends a refresh that the verifier would accept, and bounds what it can lose."""
 
-from collections import Counter
-from collections.abc import Iterable
-from dataclasses import dataclass, field
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass
 from enum import Enum
 
 from aggregator.leader_rotation import DAY_S, backoff_s
@@ -10,7 +9,6 @@ from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
-from hourglass.chain.tables.refreshing import RefreshCause
 from hourglass.chain.transactions.pricing import BASE_FEE_GROWTH, reimbursable_price
 
 POLL_BLOCKS = 15
@@ -29,7 +27,7 @@ class Hold(Enum):
 
     EXPENSIVE_GAS = "a regular refresh waits for cheaper gas"
     UNFUNDED = "the verifier's balance would not reimburse a refresh for moved stake"
-    RECENT_LOSS = "a refresh with this cause has recently cost gas that was not reimbursed"
+    RECENT_LOSS = "such a refresh has recently cost gas that was not reimbursed"
 
 
 def poll_interval_s(block_s: float, head_poll_s: float) -> float:
@@ -58,36 +56,45 @@ def count_funded_refreshes(balance_wei: int, row_counts: Iterable[int]) -> int |
     return balance_wei // (gas * USUAL_GAS_PRICE_WEI) if gas else None
 
 
+@dataclass(frozen=True, slots=True)
+class Need:
+    """The state for which a set needs a refresh. A staker cannot return a set to an earlier need."""
+
+    latest: int
+    """The timestamp of the table to replace."""
+    roster: Hashable
+    """The set's members, strategies and slashes."""
+    is_regular: bool
+    """True if the table's age alone allows a refresh."""
+
+
 @dataclass(slots=True)
 class Losses:
-    """The pauses that follow one operator set's unpaid refreshes. Times are on the event loop's clock.
+    """The backoffs that follow one operator set's unpaid refreshes. Times are on the event loop's clock.
 
-    A refresh reverts, after reading the whole set, if its cause is undone or another account refreshes first. Each
-    cause has its own pause, so that no staker or operator can postpone the regular refresh of a table with stake.
+    A refresh reverts, after reading the whole set, if its cause is undone or another account refreshes first. A backoff
+    applies only to the need that had the loss, so it cannot delay a later join, exit, slash or regular refresh. The
+    need None stands for the optional refreshes for moved stake, which share one backoff.
     """
 
-    _paused_until: dict[RefreshCause, float] = field(default_factory=dict)
-    _reverts: Counter[tuple[RefreshCause, int]] = field(default_factory=Counter)
+    _optional_retry_at: float = 0.0
+    _failed_need: Need | None = None
+    _failures: int = 0
+    _retry_at: float = 0.0
 
-    def is_paused(self, cause: RefreshCause, age_s: int, now: float) -> bool:
-        """Return True if a refresh with this cause must wait. `age_s` is the latest table's age."""
-        return now < self._paused_until.get(_pause_key(cause, age_s), 0.0)
+    def is_paused(self, need: Need | None, now: float) -> bool:
+        """Return True if a refresh for this need must wait."""
+        if need is None:
+            return now < self._optional_retry_at
+        return need == self._failed_need and now < self._retry_at
 
-    def record(self, cause: RefreshCause, age_s: int, latest: int, now: float) -> None:
-        """Start a pause after a loss. It doubles with each attempt to replace the table of the timestamp `latest`."""
-        key = _pause_key(cause, age_s), latest
-        self._reverts = Counter(
-            {known: count for known, count in self._reverts.items() if known[1] == latest}
-        )
-        self._reverts[key] += 1
-        first_s = MAX_PAUSE_S if cause is RefreshCause.STAKE else FIRST_PAUSE_S
-        self._paused_until[key[0]] = now + backoff_s(self._reverts[key], first_s, MAX_PAUSE_S)
-
-    def resume_for_new_roster(self) -> None:
-        """End the pause of refreshes for the roster. Nobody can undo a join, an exit or a slash to make one revert."""
-        self._paused_until.pop(RefreshCause.ROSTER, None)
-
-
-def _pause_key(cause: RefreshCause, age_s: int) -> RefreshCause:
-    """The verifier reports a changed roster even if the table's age allows a refresh too."""
-    return RefreshCause.AGE if age_s >= REFRESH_INTERVAL_S else cause
+    def record(self, need: Need | None, now: float) -> None:
+        """Start a backoff after a loss. It doubles with each loss for the same need."""
+        if need is None:
+            self._optional_retry_at = now + MAX_PAUSE_S
+            return
+        if need != self._failed_need:
+            self._failed_need = need
+            self._failures = 0
+        self._failures += 1
+        self._retry_at = now + backoff_s(self._failures, FIRST_PAUSE_S, MAX_PAUSE_S)

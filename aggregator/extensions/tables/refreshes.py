@@ -5,7 +5,7 @@ restarts, reorgs and other senders harmless.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any
@@ -13,12 +13,13 @@ from typing import Any
 import structlog
 
 from aggregator.extensions.tables import refresh_rule
-from aggregator.extensions.tables.refresh_rule import Hold, Losses
+from aggregator.extensions.tables.refresh_rule import Hold, Losses, Need
 from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.calls import Receipt
 from hourglass.chain.port import Chain
+from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.chain.tables.refreshing import OptionalRefresh, RefreshCause, TableRefresher
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
@@ -46,8 +47,6 @@ class TrackedSet:
     verifier: TableRefresher
     operator_set: OperatorSetId
     losses: Losses = field(default_factory=Losses)
-    roster: Hashable = None
-    """The roster when a refresh was last due for it."""
     due: "DueRefresh | None" = None
     failure: Reason | None = None
     """The error that kept the latest attempt from refreshing the table."""
@@ -63,6 +62,8 @@ class DueRefresh:
     progress: RetryState
     cause: RefreshCause = RefreshCause.NONE
     age_s: int = 0
+    need: Need | None = None
+    """None for an optional refresh, which only follows moved stake."""
     hold: Hold | None = None
     is_ready: bool = False
 
@@ -150,7 +151,7 @@ class RefreshWork(Work[DueRefresh]):
     async def _assess(self, tracked: TrackedSet, *, rechecks_funds: bool = True) -> None:
         """Update `tracked.due` from the chain. Raises ChainError.
 
-        Without `rechecks_funds`, a refresh that waits for the verifier's balance keeps waiting, which saves five
+        Without `rechecks_funds`, a refresh that waits for the verifier's balance keeps waiting, which saves
         requests. The cause is always read, because a join, an exit or a slash does not wait for that balance.
         """
         cause = await tracked.verifier.refresh_cause(tracked.operator_set)
@@ -166,10 +167,7 @@ class RefreshWork(Work[DueRefresh]):
             due = DueRefresh(tracked, latest, RetryState(self.now, RETRY_POLICY))
             tracked.due = due
             tracked.failure = None
-        due.cause = cause
-        due.age_s = (await self.chain.head()).timestamp - latest
-        if cause is RefreshCause.ROSTER:
-            await self._follow_roster(tracked)
+        await self._update_need(due, cause)
         hold = await self._find_hold(due)
         if hold is not None and hold is not due.hold:
             log.info("a table's refresh is postponed", detail=hold.value, **self.log_fields(due))
@@ -180,17 +178,23 @@ class RefreshWork(Work[DueRefresh]):
         due.hold = hold
         due.is_ready = hold is None
 
-    async def _follow_roster(self, tracked: TrackedSet) -> None:
-        """Keep a pause that a staker has caused from delaying a later join, exit or slash."""
-        roster = await tracked.verifier.roster(tracked.operator_set)
-        if roster != tracked.roster:
-            tracked.roster = roster
-            tracked.losses.resume_for_new_roster()
+    async def _update_need(self, due: DueRefresh, cause: RefreshCause) -> None:
+        """Read what the refresh is due for. A new need does not wait for the retries of an earlier one."""
+        age_s = (await self.chain.head()).timestamp - due.latest
+        need = None
+        if cause is not RefreshCause.STAKE:
+            roster = await due.tracked.verifier.roster(due.tracked.operator_set)
+            need = Need(due.latest, roster, is_regular=age_s >= REFRESH_INTERVAL_S)
+        if need != due.need and due.progress.error:
+            due.progress.reset(self.now)
+        due.cause = cause
+        due.age_s = age_s
+        due.need = need
 
     async def _find_hold(self, due: DueRefresh) -> Hold | None:
         verifier = due.tracked.verifier
         operator_set = due.tracked.operator_set
-        if due.tracked.losses.is_paused(due.cause, due.age_s, self.now):
+        if due.tracked.losses.is_paused(due.need, self.now):
             return Hold.RECENT_LOSS
         if due.cause is RefreshCause.ROSTER:
             return None
@@ -226,29 +230,22 @@ class RefreshWork(Work[DueRefresh]):
         try:
             receipt = await self.send(OptionalRefresh(call.to, call.data) if is_optional else call)
         except ChainError as error:
-            await self._record_failure(item, error)
+            self._record_failure(item, error)
             raise
         tracked.failure = None
         item.progress.mark_done(self.now)
         self._record_receipt(item, receipt)
         await self._survey()
 
-    async def _record_failure(self, item: DueRefresh, error: ChainError) -> None:
+    def _record_failure(self, item: DueRefresh, error: ChainError) -> None:
         tracked = item.tracked
         is_optional = item.cause is RefreshCause.STAKE
         was_mined = isinstance(error, RevertedError) and error.was_mined
         if not is_optional and not (isinstance(error, RevertedError) and error.error_name == NOT_DUE):
             tracked.failure = error.reason
-        if is_optional:
-            # A transaction that was not mined in time may still revert.
-            is_loss = was_mined or error.reason is Reason.TRANSACTION_FAILED
-        else:
-            # A race can be lost only once for each table, and must not delay the next operator's join.
-            is_loss = (
-                was_mined and await tracked.verifier.latest_timestamp(tracked.operator_set) == item.latest
-            )
-        if is_loss:
-            tracked.losses.record(item.cause, item.age_s, item.latest, self.now)
+        # An optional refresh that was not mined in time may still revert.
+        if was_mined or (is_optional and error.reason is Reason.TRANSACTION_FAILED):
+            tracked.losses.record(item.need, self.now)
 
     def _record_receipt(self, item: DueRefresh, receipt: Receipt) -> None:
         log.info("refreshed a table", gas_used=receipt.gas_used, **self.log_fields(item))
@@ -256,7 +253,7 @@ class RefreshWork(Work[DueRefresh]):
             return
         self.unpaid_wei += receipt.net_cost_wei
         if item.cause is RefreshCause.STAKE:
-            item.tracked.losses.record(item.cause, item.age_s, item.latest, self.now)
+            item.tracked.losses.record(item.need, self.now)
         log.warning(
             "a refresh was not reimbursed",
             cost_wei=receipt.cost_wei,

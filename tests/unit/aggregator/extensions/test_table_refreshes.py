@@ -5,6 +5,7 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from random import Random
 
 import pytest
 from support import samples
@@ -81,6 +82,11 @@ class Avs:
         self.ledger.send(build_refresh_call(key), STRANGER)
         self.ledger.mine(1)
         self.ledger._pool = waiting
+
+    def slash(self):
+        verifier = self.ledger.latest_block.state.own_verifier
+        slashed = replace(self.stored, slashes=self.stored.slashes + 1)
+        self.ledger.change_state(own_verifier=replace(verifier, sets={KEY: slashed}))
 
     def age_to(self, age_s):
         self.ledger.mine(self.stored.latest + age_s - self.ledger.head.timestamp)
@@ -310,9 +316,7 @@ async def test_a_staker_makes_one_refresh_a_day_revert_and_delays_no_join(attack
         assert [receipt.succeeded for receipt in avs.receipts] == [False]
         assert avs.alerts() == set()
         due = job.sets[KEY].due
-        assert [
-            due.tracked.losses.is_paused(due.cause, 0, job.now + hours * HOUR_S) for hours in (23, 24)
-        ] == [
+        assert [due.tracked.losses.is_paused(due.need, job.now + hours * HOUR_S) for hours in (23, 24)] == [
             True,
             False,
         ]
@@ -350,6 +354,46 @@ async def test_an_undone_first_stake_delays_no_change_of_members(members):
         avs.set_members(*members, without_stake)
         await avs.run_for(POLLED_S)
         assert ([receipt.succeeded for receipt in avs.receipts], avs.stored.rows) == ([False, True], members)
+
+
+def disturb(avs, random):
+    """Do one thing that stakers, the gas market or time can do to a set."""
+    members = avs.stored.members
+    moved = [replace(row, weights=(random.choice([0, 100, 300]),)) for row in members]
+    match random.choice(["move", "move and undo", "move and undo", "gas", "balance", "age"]):
+        case "move":
+            avs.set_members(*moved)
+        case "move and undo":
+            avs.set_members(*moved)
+            avs.front_run = partial(avs.set_members, *members)
+        case "gas":
+            avs.ledger.base_fee_wei = random.choice([1, 50]) * GWEI
+        case "balance":
+            set_verifier_balance(avs.ledger, random.choice([0, ETHER]))
+        case "age":
+            avs.ledger.mine(REFRESH_INTERVAL_S)
+
+
+@pytest.mark.parametrize("change", ["join", "exit", "slash"])
+@on_virtual_time
+async def test_no_history_of_stake_gas_or_funds_delays_a_change_of_the_roster(change):
+    for seed in range(60):
+        random = Random(f"{change} {seed}")
+        members = [replace(row, weights=(random.choice([0, 0, 100]),)) for row in (FIRST, SECOND)]
+        async with launch(*members) as avs:
+            avs.start()
+            for _ in range(random.randint(1, 6)):
+                disturb(avs, random)
+                await avs.run_for(POLLED_S)
+                avs.front_run = None
+            if change == "join":
+                avs.set_members(*avs.stored.members, THIRD)
+            elif change == "exit":
+                avs.set_members(avs.stored.members[0])
+            else:
+                avs.slash()
+            await avs.run_for(POLLED_S)
+            assert avs.stored.roster == avs.stored.current_roster, seed
 
 
 @on_virtual_time
