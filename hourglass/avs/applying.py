@@ -107,24 +107,27 @@ class Applier:
                 plan = await make_plan(self.deployment)
         return plan
 
-    async def keep_tables(self) -> bool:
+    async def keep_tables(self, *, may_fund: bool) -> bool:
         """Send the due refreshes and top-ups, and return True if any was sent. Raises ChainError.
 
-        A call that this account cannot pay for is left waiting, because the AVS's changes do not depend on it.
+        A call that this account cannot pay for is left waiting, because the AVS's changes do not depend on it. Without
+        `may_fund`, so is each top-up.
         """
         site = self.deployment.source
         sent_before = len(self.sent)
         for change in await plan_upkeep(self.deployment):
-            problem = await self._send_upkeep(site, change)
+            problem = await self._send_upkeep(site, change, may_fund=may_fund)
             if problem is not None:
                 detail = f"Someone must {change.description}. {problem}"
                 self.waiting.append({"chain": site.chain_id, "for": "upkeep", "detail": detail})
         return len(self.sent) > sent_before
 
-    async def _send_upkeep(self, site: AvsSite, change: Change) -> str | None:
+    async def _send_upkeep(self, site: AvsSite, change: Change, *, may_fund: bool) -> str | None:
         """Send one call of the upkeep. Return the reason why the account cannot send it, or None."""
         if self.account is None:
             return "Run this command with any --key."
+        if change.call.value_wei and not may_fund:
+            return "Send the ether with a plain transfer, or run this command with the key that the changes need."
         try:
             await self._send(site, change)
         except ChainError as error:
@@ -136,9 +139,14 @@ class Applier:
                 raise
         return None
 
+    @property
+    def needs_another_key(self) -> bool:
+        """True if this run has sent nothing, and the next changes need another account's key."""
+        return not self.sent and bool(self._key_holders)
+
     def require_useful_key(self) -> None:
         """Raise ConfigError if the account sent nothing, and another account's key is needed."""
-        if self.account is None or self.sent or not self._key_holders:
+        if self.account is None or not self.needs_another_key:
             return
         needed = " and ".join(f"{holder} on chain {chain}" for chain, holder in self._key_holders.items())
         files = ", ".join(batch["file"] for batch in self.batches if batch["chain"] in self._key_holders)

@@ -26,6 +26,7 @@ from hourglass.checks.avs.roles import (
 )
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.checks.verifier_tables import FIRST_REFRESH_ADVICE, grade_table
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -184,17 +185,43 @@ class StakeChecks:
                 yield fails(seen, advice=MORE_STAKE_ADVICE + refresh)
 
     async def check_concentration(self) -> AsyncIterator[CheckResult]:
-        """Check the largest operator's share of the latest table."""
+        """Check the largest operator's share of the latest table, and of the earlier ones that are still valid."""
         state = await operator_set_state(self.source, self.key)
         if state.is_disabled:
             yield fails("EigenLayer has disabled the latest table.", Reason.TABLE_DISABLED)
         elif (table := await require_table(self.source, state)) is None:
             yield unclear("There is no table whose operators could be listed.")
         else:
-            weights = [operator.weights[0] for operator in table.operators]
-            result = grade_concentration(weights, await self.thresholds())
+            result = grade_concentration(_list_weights(table), await self.thresholds())
+            if result.verdict is not CheckStatus.FAILS:
+                result = await self._add_earlier_tables(result)
             latest = await read_latest_workflows(self.source, self._history)
             yield replace(result, seen=result.seen + describe_keyed_forgery(self.key, latest))
+
+    async def _add_earlier_tables(self, result: CheckResult) -> CheckResult:
+        """Turn the latest table's grade into a warning if one operator can sign alone under an earlier table."""
+        tables, _, has_unreadable = await self._read_valid_tables()
+        if has_unreadable:
+            result = replace(
+                result, seen=f"{result.seen} An earlier table is still valid, but could not be read."
+            )
+        thresholds = await self.thresholds()
+        dominated = [
+            table
+            for table in tables
+            if table and grade_concentration(_list_weights(table), thresholds).verdict is CheckStatus.FAILS
+        ]
+        if not dominated:
+            return result
+        date = format_timestamp(max(table.reference_timestamp for table in dominated))
+        stake = format_shares(max(table.total_weights[0] for table in dominated))
+        advice = (
+            f"Until that table expires, rely only on feeds and forwarders that require more than {stake}."
+        )
+        return warns(
+            f"{result.seen} One operator can still sign alone under the earlier table of {date}.",
+            advice=f"{result.advice} {advice}".strip(),
+        )
 
     async def check_value_at_risk(self) -> AsyncIterator[CheckResult]:
         """Compare the value at risk with what a false result would cost a quorum, without stake that is leaving."""
@@ -291,6 +318,10 @@ class StakeChecks:
         site = self.deployment.stake
         registry = site.eigenlayer("cross_chain_registry")
         return int((await site.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key))[1])
+
+
+def _list_weights(table: AnyTable) -> list[int]:
+    return [operator.weights[0] for operator in table.operators]
 
 
 def _grade_starts(uses: Iterable[Use], latest: TableFacts, max_age_s: int) -> Iterator[CheckResult]:

@@ -158,10 +158,11 @@ async def apply(
             outputs.write_network_file(network_file, deployment, invitation)
             outputs.write_invitation(invitation, deployment)
             written = {"network file": str(network_file), "invitation": str(invitation)}
+        # A key that may have been passed by mistake still refreshes, which is reimbursed, but gives no ether away.
+        if await applier.keep_tables(may_fund=key is None or not applier.needs_another_key):
+            remaining = await make_plan(deployment)
         if key is not None:
             applier.require_useful_key()
-        if await applier.keep_tables():
-            remaining = await make_plan(deployment)
     result = {"avs": str(deployment.avs), "complete": not remaining.changes, **written}
     _show_result(output, result, remaining, applier)
     if remaining.changes and output is Format.table:

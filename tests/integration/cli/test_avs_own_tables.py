@@ -211,6 +211,31 @@ async def test_a_key_that_cannot_send_the_owners_change_pays_no_upkeep(launch: L
     assert await launch.nonces("guardian") == before
 
 
+async def test_any_key_restores_an_expired_table_while_a_change_waits_for_the_owner(launch: Launch) -> None:
+    await launch.source.request("anvil_setBalance", verifier_of(launch), "0x0")
+    launch.edit(pausers=[launch.address("payer")])
+    await advance(launch, 11 * DAY_S)
+    output = await launch.apply("guardian")
+    assert (sent(output), output["complete"], len(upkeep_waits(output))) == ([REFRESH], False, 1)
+
+
+async def test_check_warns_until_the_last_table_in_which_one_operator_signs_alone_has_expired(
+    unlaunched: Launch,
+) -> None:
+    launch = unlaunched
+    choose_own_tables(launch, fees=None, slashing=None, bus=None)
+    avs = Address.parse((await launch.apply("owner"))["avs"])
+    rows = []
+    for numbers, wait_s in (([1], 2), ([2, 3, 4], 2), ([], 10 * DAY_S)):
+        for number in numbers:
+            await join(launch, f"operator-{number}", avs)
+        await advance(launch, wait_s)
+        await launch.apply()
+        rows += await check_avs(launch, "concentration")
+    assert [row["verdict"] for row in rows] == ["fails", "warns", "passes"]
+    assert "more than 50 " in str(rows[1])
+
+
 async def test_plan_rejects_a_set_that_one_refresh_cannot_hold(unlaunched: Launch) -> None:
     addresses = [str(Address(number.to_bytes(20))) for number in range(2**16, 2**16 + 32)]
     choose_own_tables(unlaunched, fees=None, slashing=None)
