@@ -375,14 +375,17 @@ class PartyFolder:
 def _is_moving(values: object, invitation: Invitation) -> bool:
     """Return True if the party has deleted the state machine from its settings, to accept the invitation's.
 
-    An invitation alone never replaces it, because anyone can deploy a state machine that names the AVS.
+    An invitation alone never replaces it, because anyone can deploy a state machine that names the AVS. A move
+    always leads to own tables, and keeps the chain and the guard. Any other invitation is for another folder.
     """
     chain = values.get("chain") if isinstance(values, dict) else None
-    return (
-        isinstance(chain, dict)
-        and chain.get("chain_id") == invitation.chain.chain_id
-        and not chain.get("state_machine")
-    )
+    invited = invitation.chain
+    if not isinstance(chain, dict) or chain.get("state_machine"):
+        return False
+    if chain.get("chain_id") != invited.chain_id or not invited.contracts.bn254_verifier:
+        return False
+    guard = chain.get("guard")  # An agent's settings have none, and name the AVS in their operator sets.
+    return not guard or str(guard).lower() == str(invited.contracts.guard).lower()
 
 
 def _move_chain(chain: dict[str, Any], invitation: Invitation, roles: set[str]) -> dict[str, Any]:

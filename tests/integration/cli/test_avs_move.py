@@ -13,6 +13,7 @@ from support.guides.avs_own_tables import (
     editing,
     join_as,
     latest_table,
+    launch_with_own_tables,
     read_invitation,
 )
 from support.guides.saved_launches import SavedLaunches
@@ -104,3 +105,23 @@ async def test_a_moved_avs_keeps_its_address_and_operators_and_each_party_its_ke
             contracts["judge"],
         )
         assert read_keys(tmp_path) == keys
+
+
+@pytest.mark.parametrize("difference", ["guard", "tables", "chain"])
+async def test_settings_without_a_state_machine_accept_only_the_invitation_of_a_move(
+    launches: SavedLaunches, tmp_path: Path, difference: str
+) -> None:
+    async with launches.restore(tmp_path, launch_with_own_tables) as launch:
+        file = (await join_as(launch, "payer"))["settings"]
+        with editing(file) as settings, editing(tmp_path / "invitation.yaml") as invitation:
+            del settings["chain"]["state_machine"]
+            if difference == "guard":
+                settings["chain"]["guard"] = launch.address("payer")
+            elif difference == "chain":
+                settings["chain"]["chain_id"] += 1
+            else:
+                for curve in ("bn254", "ecdsa"):
+                    del invitation["chain"]["contracts"][f"{curve}_verifier"]
+        with pytest.raises(ConfigError, match="belongs to another AVS"):
+            await join_as(launch, "payer")
+        assert read(file) == settings
