@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from e2e.test_tutorial import Terminal
-from support.guides.avs_own_tables import editing
+from support.guides.avs_own_tables import editing, move_keys_to_a_signer
 from support.waiting import eventually
 
 from hourglass.chain.quorum_limits import DAY_S
@@ -20,6 +20,7 @@ from hourglass.cli.local.project import LocalProject
 from hourglass.cli.local.rehearsal_parties import AUTHOR, Parties
 from hourglass.cli.local.rehearsal_run import OWNER, _deploy, _publish
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, temporary_folder
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.localnet.rehearsal import start_rehearsal
 from hourglass.operations.project.rehearsed import OWNER_SLOT
 from hourglass.project.contract_addresses import read_addresses
@@ -95,6 +96,12 @@ async def test_a_keeper_acts_again_after_its_avs_has_moved_with_the_same_keys_st
             del avs["tables"]  # as release 0.9.0 wrote the file
         await mark_as_rehearsal(parties)
         story = await _deploy(parties, project)
+        signer_file = move_keys_to_a_signer(folder / "operator-2/agent.yaml")
+        signer = NodeProcess(
+            "signer", ("signer", "serve", "--config", str(signer_file)), folder / "signer.log"
+        )
+        stack.push_async_callback(signer.stop, at_once=True)
+        await signer.start()
         await parties.start_nodes()
         stack.callback(asyncio.create_task(parties.rehearsal.keep_running(print, 0)).cancel)
         await _publish(parties, project)
@@ -116,6 +123,11 @@ async def test_a_keeper_acts_again_after_its_avs_has_moved_with_the_same_keys_st
             joined = await run(parties, name, f"avs join invitation.yaml --as {role} --folder {name} --yes")
             assert (joined["ready"], joined["avs"]) == (True, moved["avs"])
             assert len(joined["sent"]) == (role == "operator"), "an operator only commits to the new judge"
+        await signer.stop()
+        with editing(signer_file) as values:
+            values["state_machine"] = load_network(parties.network_file).chain.state_machine
+            del values["reports"]
+        await signer.start()
         for node in parties.nodes:
             await node.start(folder=folder)
 
@@ -136,7 +148,7 @@ async def test_a_keeper_acts_again_after_its_avs_has_moved_with_the_same_keys_st
         assert len(machines) == 2
         for kind, name in (("agent", "operator-1"), ("aggregator", "aggregator-1")):
             await parties.run(name, f"doctor {kind} --config {name}/{kind}.yaml")
-        for node in parties.nodes:
+        for node in (*parties.nodes, signer):
             await node.stop()
         assert all(list_signed_machines(folder / name) == machines for name in OPERATORS)
 

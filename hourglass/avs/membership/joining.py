@@ -229,8 +229,8 @@ class Joining:
     sender: Address
     """The account that sends the calls: the operator, or its admin."""
     choices: Choices
-    key_data: Mapping[int, bytes]
-    """The operator's public keys, by the numbers of the sets to join."""
+    key_data: Mapping[int, bytes | None]
+    """The operator's public keys, by the numbers of the sets to join. None keeps the key with which it is a member."""
     prove: Callable[[OperatorSetId], Awaitable[KeyRegistration]]
     exposures: Mapping[int, Sequence[Exposure]]
     """The current and the pending slasher of each set to join."""
@@ -411,10 +411,13 @@ class Joining:
             yield core.call("allocation_manager", description, "registerForOperatorSets", operator, joining)
 
     async def _register_key(self, entry: OperatorSetConfig, is_member: bool) -> AsyncIterator[OperatorCall]:
+        key_data = self.key_data[entry.id]
+        if key_data is None:
+            return
         core, operator, name = self.core, self.operator, f"operator set {entry.id}"
         key = OperatorSetId(core.avs, entry.id)
         registered = await core.read("getKeyHash", key, operator, of="key_registrar")
-        own = keccak(self.key_data[entry.id][:G1_BYTES])
+        own = keccak(key_data[:G1_BYTES])
         if registered == own:
             return
         if any(registered) and is_member:

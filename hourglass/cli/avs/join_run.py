@@ -10,6 +10,7 @@ from typing import Any
 
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys, operator_address
+from agent.signer.signer import OperatorKeys
 from aggregator.config import AggregatorConfig
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
@@ -47,7 +48,7 @@ from hourglass.operations.safe.simulation import is_safe
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.loading import check_settings
 from hourglass.settings.raw_settings import RawSettings
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 from messages.node_permissions import author_name
 from messages.subjects import aggregator_consumer_name
@@ -151,18 +152,16 @@ class JoinRun:
     async def _open_joining(
         self, core: Core, config: AgentConfig, exposures: dict[int, list[Exposure]], stack: AsyncExitStack
     ) -> Joining:
-        keys = await stack.enter_async_context(open_keys(config, default_backend()))
-        operator, key_data = keys.operator, {}
-        for entry in self.sets:
-            key = OperatorSetId(core.avs, entry.id)
-            if key not in (keys.bls if entry.curve == "bn254" else keys.ecdsa):
-                raise invalid_config_error(
-                    f"{self.home.settings_file} has no {entry.curve} key for set {entry.id}."
-                )
-            is_bls = entry.curve == "bn254"
-            key_data[entry.id] = (
-                keys.bls[key].public_key.key_data if is_bls else bytes(keys.ecdsa[key].address)
-            )
+        if config.signer:
+            keys = OperatorKeys(await operator_address(config), {}, {})
+            await self._require_membership(core, keys.operator)
+        else:
+            keys = await stack.enter_async_context(open_keys(config, default_backend()))
+        operator = keys.operator
+        key_data = {
+            entry.id: None if config.signer else self._find_public_key(keys, core, entry)
+            for entry in self.sets
+        }
         curves = {entry.id: entry.curve for entry in self.sets}
 
         async def prove(key: OperatorSetId) -> KeyRegistration:
@@ -175,6 +174,26 @@ class JoinRun:
         return Joining(
             core, operator, sender, self.choices, key_data, prove, exposures, config.committed_to_judge
         )
+
+    def _find_public_key(self, keys: OperatorKeys, core: Core, entry: OperatorSetConfig) -> bytes:
+        key = OperatorSetId(core.avs, entry.id)
+        if entry.curve == "bn254" and key in keys.bls:
+            return keys.bls[key].public_key.key_data
+        if entry.curve == "ecdsa" and key in keys.ecdsa:
+            return bytes(keys.ecdsa[key].address)
+        raise invalid_config_error(f"{self.home.settings_file} has no {entry.curve} key for set {entry.id}.")
+
+    async def _require_membership(self, core: Core, operator: Address) -> None:
+        """Raise ConfigError if a set is still to be joined, which is the only step that needs a signing key."""
+        for entry in self.sets:
+            key = OperatorSetId(core.avs, entry.id)
+            is_member = await core.read("isMemberOfOperatorSet", operator, key)
+            if not is_member or not any(await core.read("getKeyHash", key, operator, of="key_registrar")):
+                error = unusable_key_error(
+                    f"Joining operator set {entry.id} needs its signing key, which the standalone signer holds."
+                )
+                error.advice = "Join with settings that name the key, and then move the key to the signer."
+                raise error
 
     async def _send_missing(
         self, joining: Joining, config: AgentConfig, account: SigningAccount | None, network: NetworkConfig

@@ -9,7 +9,7 @@ import yaml
 from support.chain.real_safe import RealSafe
 from support.chain.transactions import transact
 from support.guides.avs_launch import Launch, join
-from support.guides.avs_operators import make_keystores_cheap
+from support.guides.avs_operators import allocation, make_keystores_cheap
 from support.guides.avs_own_tables import (
     advance,
     check_avs,
@@ -19,6 +19,7 @@ from support.guides.avs_own_tables import (
     join_as,
     latest_table,
     launch_with_own_tables,
+    move_keys_to_a_signer,
     read_invitation,
     verifier_of,
 )
@@ -321,6 +322,24 @@ async def test_an_operator_joins_and_leaves_without_waiting_for_eigenlayer(launc
     await advance(launch, 2)
     assert sent(await launch.apply()) == [REFRESH]
     assert not (await launch.command("avs", "leave", joined["settings"], "--yes"))["agent needed"]
+
+
+async def test_an_operator_with_a_standalone_signer_allocates_and_refreshes_but_joins_no_set(
+    launch: Launch,
+) -> None:
+    settings = (await join_as(launch, "operator", *OPERATOR_OPTIONS, key="operator-1"))["settings"]
+    move_keys_to_a_signer(Path(settings))
+    await advance(launch, 11 * DAY_S)
+    joined = await join_as(launch, "operator", "--allocate", "60%")
+    assert await allocation(launch, joined) == 6 * 10**17
+    assert joined["sent"][-1].startswith(REFRESH)
+
+    await launch.command("avs", "leave", settings, "--yes")
+    await launch.source.request("anvil_mine", 52)
+    before = await launch.nonces("operator-1")
+    with pytest.raises(ConfigError) as raised:
+        await join_as(launch, "operator", *OPERATOR_OPTIONS)
+    assert (raised.value.reason, await launch.nonces("operator-1")) == (Reason.KEY_UNUSABLE, before)
 
 
 async def test_a_key_change_ends_with_the_next_refresh(launch: Launch, tmp_path: Path) -> None:

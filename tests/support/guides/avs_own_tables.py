@@ -101,3 +101,19 @@ def editing(file: Path | str) -> Iterator[Any]:
     values = yaml.safe_load(path.read_text())
     yield values
     path.write_text(json.dumps(values) if path.suffix == ".json" else yaml.safe_dump(values))
+
+
+def move_keys_to_a_signer(agent_file: Path) -> Path:
+    """Give a joined operator a standalone signer, as the guide to keys does. Return the signer's settings file."""
+    socket = str(agent_file.with_name("signer.sock"))
+    with editing(agent_file) as agent:
+        signer = {name: agent["chain"].get(name) for name in ("chain_id", "state_machine", "reports")}
+        signer |= {name: agent.pop(name) for name in ("operator", "journal", "operator_sets")}
+        signer |= {"listen": {"socket": socket}, "key_locks": str(agent_file.parent)}
+        agent["signer"] = {"operator": signer["operator"], "socket": socket}
+        agent["operator_sets"] = [
+            {"avs": entry["avs"], "number": entry["number"]} for entry in signer["operator_sets"]
+        ]
+    file = agent_file.with_name("signer.yaml")
+    file.write_text(yaml.safe_dump(signer))
+    return file
