@@ -40,6 +40,9 @@ CONTRACTS = {
 }
 """The ABIs of the contracts that an operator calls, by their fields in `EigenLayerAddresses`."""
 METADATA_TOPIC = keccak(b"OperatorMetadataURIUpdated(address,string)")
+SIGNER_ADVICE = (
+    "Join with settings that name the keys instead of `signer`, and then move the keys to the signer."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +233,7 @@ class Joining:
     """The account that sends the calls: the operator, or its admin."""
     choices: Choices
     key_data: Mapping[int, bytes | None]
-    """The operator's public keys, by the numbers of the sets to join. None keeps the key with which it is a member."""
+    """The operator's public keys, by the numbers of the sets to join. None if a standalone signer holds the key."""
     prove: Callable[[OperatorSetId], Awaitable[KeyRegistration]]
     exposures: Mapping[int, Sequence[Exposure]]
     """The current and the pending slasher of each set to join."""
@@ -370,8 +373,14 @@ class Joining:
             text = f"The operator left {name} or was removed from it, and is still slashable there."
             yield Wait("deallocation delay", text)
             return
-        async for step in self._register_key(entry, is_member):
-            yield step
+        key_data = self.key_data[entry.id]
+        if key_data is not None:
+            async for step in self._register_key(entry, key_data, is_member):
+                yield step
+        elif not is_member:
+            # An earlier key may still be registered, and joining would put the stake behind it unchecked.
+            yield Wait("signing key", f"Joining {name} needs the key that the signer holds. {SIGNER_ADVICE}")
+            return
         if not is_member and not await self._is_admitted():
             yield Wait("admission", f"Ask the AVS to admit {operator} to {name}.")
             return
@@ -410,10 +419,9 @@ class Joining:
             joining = core.avs, [entry.id], b""
             yield core.call("allocation_manager", description, "registerForOperatorSets", operator, joining)
 
-    async def _register_key(self, entry: OperatorSetConfig, is_member: bool) -> AsyncIterator[OperatorCall]:
-        key_data = self.key_data[entry.id]
-        if key_data is None:
-            return
+    async def _register_key(
+        self, entry: OperatorSetConfig, key_data: bytes, is_member: bool
+    ) -> AsyncIterator[OperatorCall]:
         core, operator, name = self.core, self.operator, f"operator set {entry.id}"
         key = OperatorSetId(core.avs, entry.id)
         registered = await core.read("getKeyHash", key, operator, of="key_registrar")

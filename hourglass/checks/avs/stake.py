@@ -85,6 +85,10 @@ class StakeChecks:
         return self.deployment.config.has_own_tables
 
     @property
+    def _unreadable_advice(self) -> str:
+        return LOGS_ADVICE if self._has_own_tables else ARCHIVE_ADVICE
+
+    @property
     def _history(self) -> LogHistory:
         return self.deployment.source.history
 
@@ -199,12 +203,17 @@ class StakeChecks:
             yield replace(result, seen=result.seen + describe_keyed_forgery(self.key, latest))
 
     async def _add_earlier_tables(self, result: CheckResult) -> CheckResult:
-        """Turn the latest table's grade into a warning if one operator can sign alone under an earlier table."""
-        tables, _, has_unreadable = await self._read_valid_tables()
-        if has_unreadable:
+        """Turn the latest table's grade into a warning if one operator can sign alone under an earlier table.
+
+        Every such table counts, whatever stake the workflows require, because each feed has a minimum of its own.
+        """
+        tables = (await read_earlier_tables(self.source, self.key, self._history.logs_since)).values()
+        if None in tables:
             result = replace(
                 result, seen=f"{result.seen} An earlier table is still valid, but could not be read."
             )
+            if result.verdict is CheckStatus.PASSES:
+                result = unclear(result.seen, advice=self._unreadable_advice)
         thresholds = await self.thresholds()
         dominated = [
             table
@@ -274,7 +283,7 @@ class StakeChecks:
                 if result.verdict is CheckStatus.PASSES:
                     result = warns(result.seen, advice=VERSION_ADVICE)
             if has_unreadable and result.verdict is CheckStatus.PASSES:
-                result = unclear(result.seen, advice=LOGS_ADVICE if self._has_own_tables else ARCHIVE_ADVICE)
+                result = unclear(result.seen, advice=self._unreadable_advice)
         if len(strategies) > 1:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
         yield result

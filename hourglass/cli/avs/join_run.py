@@ -48,7 +48,7 @@ from hourglass.operations.safe.simulation import is_safe
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.loading import check_settings
 from hourglass.settings.raw_settings import RawSettings
-from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 from messages.node_permissions import author_name
 from messages.subjects import aggregator_consumer_name
@@ -154,7 +154,6 @@ class JoinRun:
     ) -> Joining:
         if config.signer:
             keys = OperatorKeys(await operator_address(config), {}, {})
-            await self._require_membership(core, keys.operator)
         else:
             keys = await stack.enter_async_context(open_keys(config, default_backend()))
         operator = keys.operator
@@ -182,18 +181,6 @@ class JoinRun:
         if entry.curve == "ecdsa" and key in keys.ecdsa:
             return bytes(keys.ecdsa[key].address)
         raise invalid_config_error(f"{self.home.settings_file} has no {entry.curve} key for set {entry.id}.")
-
-    async def _require_membership(self, core: Core, operator: Address) -> None:
-        """Raise ConfigError if a set is still to be joined, which is the only step that needs a signing key."""
-        for entry in self.sets:
-            key = OperatorSetId(core.avs, entry.id)
-            is_member = await core.read("isMemberOfOperatorSet", operator, key)
-            if not is_member or not any(await core.read("getKeyHash", key, operator, of="key_registrar")):
-                error = unusable_key_error(
-                    f"Joining operator set {entry.id} needs its signing key, which the standalone signer holds."
-                )
-                error.advice = "Join with settings that name the key, and then move the key to the signer."
-                raise error
 
     async def _send_missing(
         self, joining: Joining, config: AgentConfig, account: SigningAccount | None, network: NetworkConfig

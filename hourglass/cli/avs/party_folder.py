@@ -18,6 +18,7 @@ from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MACHINE_ROLES
 from hourglass.avs.file_writing import SOURCE_ROLES, write_text
 from hourglass.avs.membership.invitation import Invitation
+from hourglass.avs.membership.joining import SIGNER_ADVICE
 from hourglass.avs.membership.roles import Role
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
@@ -34,7 +35,7 @@ from hourglass.cli.common.node_network import ACCOUNT_FILE
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
 from hourglass.settings.raw_settings import RawSettings
-from hourglass.settings.usage_errors import file_errors, invalid_config_error
+from hourglass.settings.usage_errors import file_errors, invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
 
@@ -85,7 +86,7 @@ class OperatorFolder:
         raw = read_raw_settings(self.settings_file)
         config = (
             check_settings(RawSettings(self._read(), None), AgentConfig)
-            if _is_moving(raw.values, self.invitation)
+            if _is_moving(self.settings_file, raw.values, self.invitation)
             else load_settings(self.settings_file, AgentConfig)
         )
         return [entry.number for entry in config.operator_sets if entry.avs == self.invitation.avs]
@@ -93,7 +94,7 @@ class OperatorFolder:
     def _read(self) -> Any:
         """Return the existing settings. If their state machine was deleted, they get the invitation's."""
         values: Any = deepcopy(read_raw_settings(self.settings_file).values)
-        if _is_moving(values, self.invitation):
+        if _is_moving(self.settings_file, values, self.invitation):
             values["chain"] = _move_chain(values["chain"], self.invitation, AGENT_CONTRACTS)
             # An agent still reads other chains, but their deliveries contracts accept only the former reports.
             for entry in values.get("chains") or ():
@@ -114,7 +115,14 @@ class OperatorFolder:
             values["chain"]["rpc_url"] = given.rpc_url
         if given.stake_rpc_url:
             values["chain"].setdefault("eigenlayer", {})["rpc_url"] = given.stake_rpc_url
-        values["operator_sets"] += [self._set_entry(entry) for entry in sets if entry.id not in joined]
+        added = [entry for entry in sets if entry.id not in joined]
+        if added and joined and values.get("signer"):
+            error = unusable_key_error(
+                f"Operator set {added[0].id} needs a new signing key, but {self.settings_file} leaves keys to a signer."
+            )
+            error.advice = SIGNER_ADVICE
+            raise error
+        values["operator_sets"] += [self._set_entry(entry) for entry in added]
         config = check_settings(RawSettings(values, None), AgentConfig)
         invited = self.invitation.chain
         is_same_machine = (config.chain.chain_id, config.chain.state_machine) == (
@@ -260,7 +268,7 @@ class PartyFolder:
         if not self.settings_file.exists():
             return {}
         values: Any = read_raw_settings(self.settings_file).values
-        if _is_moving(values, self.invitation):
+        if _is_moving(self.settings_file, values, self.invitation):
             # The judge and the destination chains' contracts serve only the former state machine.
             values = {name: value for name, value in values.items() if name not in ("judge", "chains")}
             values["chain"] = _move_chain(values["chain"], self.invitation, SOURCE_ROLES)
@@ -372,20 +380,34 @@ class PartyFolder:
         return list(entries.values())
 
 
-def _is_moving(values: object, invitation: Invitation) -> bool:
+def _is_moving(file: Path, values: object, invitation: Invitation) -> bool:
     """Return True if the party has deleted the state machine from its settings, to accept the invitation's.
 
-    An invitation alone never replaces it, because anyone can deploy a state machine that names the AVS. A move
-    always leads to own tables, and keeps the chain and the guard. Any other invitation is for another folder.
+    An invitation alone never replaces it, because anyone can deploy a state machine that names the AVS.
+    Raises ConfigError if the invitation cannot be that of a move.
     """
     chain = values.get("chain") if isinstance(values, dict) else None
-    invited = invitation.chain
     if not isinstance(chain, dict) or chain.get("state_machine"):
         return False
-    if chain.get("chain_id") != invited.chain_id or not invited.contracts.bn254_verifier:
-        return False
+    if mismatch := _find_mismatch(chain, invitation):
+        raise invalid_config_error(
+            f"{file} has no `chain.state_machine`, but {mismatch}. Either the file belongs to another AVS, or the "
+            "invitation is outdated: restore that setting, or pass the invitation that the AVS sent after its move."
+        )
+    return True
+
+
+def _find_mismatch(chain: dict[str, Any], invitation: Invitation) -> str | None:
+    """Return the reason why an invitation is not for a move, which keeps the chain and the guard, or None."""
+    invited = invitation.chain
+    if chain.get("chain_id") != invited.chain_id:
+        return f"its `chain_id` is not the invitation's {invited.chain_id}"
+    if not invited.contracts.bn254_verifier:
+        return "the invitation's state machine does not have its own tables"
     guard = chain.get("guard")  # An agent's settings have none, and name the AVS in their operator sets.
-    return not guard or str(guard).lower() == str(invited.contracts.guard).lower()
+    if guard and str(guard).lower() != str(invited.contracts.guard).lower():
+        return f"its `guard` is not the invitation's {invited.contracts.guard}"
+    return None
 
 
 def _move_chain(chain: dict[str, Any], invitation: Invitation, roles: set[str]) -> dict[str, Any]:

@@ -122,6 +122,6 @@ async def test_settings_without_a_state_machine_accept_only_the_invitation_of_a_
             else:
                 for curve in ("bn254", "ecdsa"):
                     del invitation["chain"]["contracts"][f"{curve}_verifier"]
-        with pytest.raises(ConfigError, match="belongs to another AVS"):
+        with pytest.raises(ConfigError, match=f"but .*{difference}.* belongs to another AVS"):
             await join_as(launch, "payer")
         assert read(file) == settings

@@ -3,13 +3,14 @@
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import yaml
 from support.chain.real_safe import RealSafe
 from support.chain.transactions import transact
 from support.guides.avs_launch import Launch, join
-from support.guides.avs_operators import allocation, make_keystores_cheap
+from support.guides.avs_operators import allocation, make_keystores_cheap, waits
 from support.guides.avs_own_tables import (
     advance,
     check_avs,
@@ -26,7 +27,7 @@ from support.guides.avs_own_tables import (
 from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs import applying
-from hourglass.avs.deployment import TABLE_REGISTRY
+from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY
 from hourglass.avs.networks import TRANSPORTER_WARNING
 from hourglass.avs.planning import set_sizes
 from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
@@ -226,15 +227,35 @@ async def test_check_warns_until_the_last_table_in_which_one_operator_signs_alon
     launch = unlaunched
     choose_own_tables(launch, fees=None, slashing=None, bus=None)
     avs = Address.parse((await launch.apply("owner"))["avs"])
-    rows = []
-    for numbers, wait_s in (([1], 2), ([2, 3, 4], 2), ([], 10 * DAY_S)):
-        for number in numbers:
+
+    async def grade_after(seconds, *operators):
+        for number in operators:
             await join(launch, f"operator-{number}", avs)
-        await advance(launch, wait_s)
+        await advance(launch, seconds)
         await launch.apply()
-        rows += await check_avs(launch, "concentration")
-    assert [row["verdict"] for row in rows] == ["fails", "warns", "passes"]
-    assert "more than 50 " in str(rows[1])
+        (row,) = await check_avs(launch, "concentration")
+        return row
+
+    assert (await grade_after(2, 1))["verdict"] == "fails"
+    row = await grade_after(2, 2, 3, 4)
+    assert (row["verdict"], "more than 50 " in str(row)) == ("warns", True)
+    # A deployed feed keeps its own minimum, so a workflow's higher one protects nothing.
+    machine = read_invitation(launch)["chain"]["contracts"]["state_machine"]
+    phase = "fetch", 0, 60, [], b"", 1, b"", 100 * 10**18, 6_667
+    await launch.send(launch.account("owner"), MACHINE, machine, "registerWorkflow", "price", [phase], [])
+    assert (await grade_after(2))["verdict"] == "warns"
+    assert (await grade_after(10 * DAY_S))["verdict"] == "passes"
+
+
+async def test_concentration_is_unknown_while_an_earlier_table_cannot_be_read(launch: Launch) -> None:
+    for name in ("operator-1", "operator-4"):
+        await join(launch, name, Address.parse(read_invitation(launch)["avs"]))
+    await advance(launch, 2)
+    await launch.apply()
+    readable, _ = await check_avs(launch, "concentration")
+    with patch("hourglass.chain.tables.operator_sets._read_earlier_table", return_value=None):
+        unreadable, _ = await check_avs(launch, "concentration")
+    assert (readable["verdict"], unreadable["verdict"]) == ("passes", "unknown")
 
 
 async def test_plan_rejects_a_set_that_one_refresh_cannot_hold(unlaunched: Launch) -> None:
@@ -337,8 +358,9 @@ async def test_an_operator_with_a_standalone_signer_allocates_and_refreshes_but_
     await launch.command("avs", "leave", settings, "--yes")
     await launch.source.request("anvil_mine", 52)
     before = await launch.nonces("operator-1")
+    assert "signing key" in waits(await join_as(launch, "operator", *OPERATOR_OPTIONS))
     with pytest.raises(ConfigError) as raised:
-        await join_as(launch, "operator", *OPERATOR_OPTIONS)
+        await join_as(launch, "operator", "--operator-set", "2")
     assert (raised.value.reason, await launch.nonces("operator-1")) == (Reason.KEY_UNUSABLE, before)
 
 
