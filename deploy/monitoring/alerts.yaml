@@ -216,7 +216,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot refresh the operator table of set {{ $labels.operator_set }}: {{ $labels.reason }}."
-          description: "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and `chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`, which also tops up the verifier from that account."
+          description: "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and `chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`, which may also top up the verifier from that account."
 
       - alert: HourglassVerifierBalanceLow
         expr: >-

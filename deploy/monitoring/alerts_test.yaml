@@ -582,7 +582,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, operator_set: 0x01/1, reason: spend_capped}
             exp_annotations:
               summary: "a cannot refresh the operator table of set 0x01/1: spend_capped."
-              description: "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and `chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`, which also tops up the verifier from that account."
+              description: "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and `chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`, which may also top up the verifier from that account."
       - eval_time: 16m
         alertname: HourglassVerifierBalanceLow
         exp_alerts:

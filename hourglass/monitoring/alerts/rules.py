@@ -308,7 +308,7 @@ RULES = (
         "{{ $labels.reason }}.",
         "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and "
         "`chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`, "
-        "which also tops up the verifier from that account.",
+        "which may also top up the verifier from that account.",
         shows_cause=False,
     ),
     Rule(
