@@ -2,11 +2,9 @@
 
 from collections.abc import AsyncIterator
 
-from hourglass.avs.deployment import MANAGER
 from hourglass.avs.steps.own_tables import FUNDED_GAS_PRICE_WEI
 from hourglass.avs.transporter import LATE_ROOT_ADVICE, LateRoot
 from hourglass.chain.client import EvmChain
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.chain.tables.refreshing import OwnVerifier, open_own_verifiers
@@ -47,10 +45,7 @@ async def check_verifier_balances(source: EvmChain) -> AsyncIterator[CheckResult
 async def _estimate_gas(verifier: OwnVerifier) -> int:
     """Return the gas of refreshing each of the verifier's operator sets that has members."""
     gas = 0
-    abi = load_contract(MANAGER)
-    manager = await verifier.read_one("allocationManager")
     for key in await verifier.operator_sets():
-        (members,) = await verifier.chain.view(abi, manager, "getMembers", key)
-        (strategies,) = await verifier.chain.view(abi, manager, "getStrategiesInOperatorSet", key)
+        members, strategies, _ = await verifier.roster(key)
         gas += estimate_refresh_gas(len(members), len(strategies)) if members else 0
     return gas

@@ -21,10 +21,14 @@ from support.chain.transactions import transact
 from hourglass.bls.signatures import sign
 from hourglass.certificate.digests import ecdsa_key_registration_digest, key_registration_digest
 from hourglass.certificate.ecdsa import address_of, sign_digest
+from hourglass.chain.client import EvmChain
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.tables.own import encode_snapshot
 from hourglass.chain.tables.refresh_gas import MAX_REFRESH_GAS, estimate_refresh_gas, max_members
+from hourglass.chain.tables.refreshing import OwnVerifier
 from hourglass.chain.transactions.account import Account
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, CurveType, OperatorSetId, ReferenceTimestamp
@@ -53,7 +57,7 @@ class StakeChain:
     def operator_set(self) -> OperatorSetId:
         return OperatorSetId(self.anvil.accounts[0].address, 1)
 
-    async def grow_to(self, size: int) -> None:
+    async def grow_to(self, size: int, *, has_stake: bool = True) -> None:
         while len(self.secrets) < size:
             secret = (1 + len(self.secrets)).to_bytes(32)
             self.secrets.append(secret)
@@ -62,13 +66,23 @@ class StakeChain:
             script = await DeploymentScript.for_account(self.anvil, Account(operator, secret))
             allocation = self.operator_set, self.strategies, [10**18] * len(self.strategies)
             script.call(MANAGER, self.manager, STEP_GAS, "registerAsOperator", ZERO_ADDRESS, 0, "")
-            script.call(MANAGER, self.manager, 2 * STEP_GAS, "modifyAllocations", operator, [allocation])
+            if has_stake:
+                script.call(MANAGER, self.manager, 2 * STEP_GAS, "modifyAllocations", operator, [allocation])
             script.call(
                 KEYS, self.keys, STEP_GAS, "registerKey", operator, self.operator_set, *self._key(secret)
             )
             script.call(
                 MANAGER, self.manager, STEP_GAS, "registerForOperatorSets", operator, (avs, [number], b"")
             )
+            await script.run()
+
+    async def allocate(self, magnitude: int) -> None:
+        """Give every member this magnitude in each strategy."""
+        for secret in self.secrets:
+            operator = address_of(secret)
+            script = await DeploymentScript.for_account(self.anvil, Account(operator, secret))
+            allocation = self.operator_set, self.strategies, [magnitude] * len(self.strategies)
+            script.call(MANAGER, self.manager, 2 * STEP_GAS, "modifyAllocations", operator, [allocation])
             await script.run()
 
     def _key(self, secret: bytes) -> tuple[bytes, bytes]:
@@ -190,3 +204,26 @@ async def test_a_refresh_and_a_handover_lose_a_bounded_amount(
             (_, plain), (_, padded) = await measure(), await measure(PADDING)
             assert 0 <= plain <= MOST_LOST
             assert padded > plain
+
+
+@pytest.mark.processes
+@both_curves
+async def test_stake_that_arrives_after_the_estimate_does_not_make_a_refresh_run_out_of_gas(
+    on_fork: Callable[[str], None], curve: CurveType
+) -> None:
+    on_fork("amsterdam")
+    async with open_stake_chain(curve, 1) as chain:
+        anvil = chain.anvil
+        await chain.grow_to(10, has_stake=False)
+        client = EvmChain(anvil.rpc, anvil.chain_id, ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
+        verifier = OwnVerifier.at(client, (await chain.deploy_verifier(anvil.chain_id)).address)
+        send = client.send
+
+        async def send_behind_a_staker(*arguments, **options):
+            await chain.allocate(1)
+            return await send(*arguments, **options)
+
+        client.send = send_behind_a_staker
+        call = await verifier.build_refresh_call(chain.operator_set)
+        await TransactionSender(client, anvil.accounts[1]).send(call)
+        assert await verifier.count_rows(chain.operator_set) == 10

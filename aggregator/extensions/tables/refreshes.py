@@ -201,7 +201,7 @@ class RefreshWork(Work[DueRefresh]):
         quote = await self.chain.fees()
         if due.cause is RefreshCause.AGE:
             return Hold.EXPENSIVE_GAS if refresh_rule.waits_for_cheaper_gas(due.age_s, quote) else None
-        gas = await self.chain.estimate_gas(verifier.build_refresh_call(operator_set), self.turns.me)
+        gas = await self.chain.estimate_gas(await verifier.build_refresh_call(operator_set), self.turns.me)
         return None if refresh_rule.is_covered(gas, quote, await verifier.balance()) else Hold.UNFUNDED
 
     # ── Refreshing ────────────────────────────────────────────────────────────────────────────────────
@@ -225,10 +225,11 @@ class RefreshWork(Work[DueRefresh]):
         await self._assess(tracked)
         if tracked.due is not item or not item.is_ready or self.stopping.is_set():
             return
-        call = tracked.verifier.build_refresh_call(tracked.operator_set)
-        is_optional = item.cause is RefreshCause.STAKE
+        call = await tracked.verifier.build_refresh_call(tracked.operator_set)
+        if item.cause is RefreshCause.STAKE:
+            call = OptionalRefresh(call.to, call.data, most_gas=call.most_gas)
         try:
-            receipt = await self.send(OptionalRefresh(call.to, call.data) if is_optional else call)
+            receipt = await self.send(call)
         except ChainError as error:
             self._record_failure(item, error)
             raise

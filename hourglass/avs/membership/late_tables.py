@@ -7,7 +7,7 @@ from hourglass.certificate.table_rule import TRANSPORT_GRACE_S, table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import max_table_age
-from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause, open_own_verifiers
+from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause, RefreshTable, open_own_verifiers
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import RevertedError
 from hourglass.operations.payer import Payer
@@ -24,6 +24,7 @@ class LateTable:
     """The timestamp of the set's latest table."""
     state: str
     """A sentence about that table."""
+    call: RefreshTable
 
     @property
     def step(self) -> OperatorCall:
@@ -32,12 +33,12 @@ class LateTable:
             f"refresh the table of operator set {self.operator_set.number} from EigenLayer's stake and keys. The "
             "verifier reimburses the gas as far as its balance allows"
         )
-        return OperatorCall("verifier", description, self.verifier.build_refresh_call(self.operator_set))
+        return OperatorCall("verifier", description, self.call)
 
     async def send_refresh(self, payer: Payer) -> bool:
         """Send the refresh, and return False if someone else was first. Raises ChainError."""
         try:
-            await payer.send(self.step.call)
+            await payer.send(self.call)
         except RevertedError as error:
             # The cause of a mined transaction's revert is not always known.
             is_replaced = await self.verifier.latest_timestamp(self.operator_set) > self.latest
@@ -73,4 +74,4 @@ async def _find_late_table(chain: EvmChain, verifier: OwnVerifier, key: Operator
         return None
     verb = "expired" if facts.as_of > expiry else "expires"
     state = f"The refresh of operator set {key.number} is overdue: its table {verb} at {format_timestamp(expiry)}."
-    return LateTable(verifier, key, facts.latest, state)
+    return LateTable(verifier, key, facts.latest, state, await verifier.build_refresh_call(key))

@@ -56,7 +56,7 @@ async def _plan_refresh(deployment: AvsDeployment, entry: OperatorSetConfig) -> 
     if await verifier.refresh_cause(key) is RefreshCause.NONE:
         return None
     description = f"refresh the table of operator set {entry.id}"
-    return Change(site.chain_id, description, verifier.build_refresh_call(key), None)
+    return Change(site.chain_id, description, await verifier.build_refresh_call(key), None)
 
 
 async def _plan_top_up(deployment: AvsDeployment, curve: Curve) -> Change | None:

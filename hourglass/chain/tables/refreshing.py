@@ -1,7 +1,7 @@
 """The client of an AVS's own verifiers, with which aggregators and commands refresh its operator tables."""
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Protocol
 
@@ -9,7 +9,9 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.tables.own import BN254_VERIFIER
+from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
 
@@ -33,6 +35,18 @@ class RefreshTable(CallContract):
     is_single_use = True
     is_reimbursable = True
     is_essential = True
+
+    most_gas: int = field(default=0, kw_only=True)
+    """The gas of the refresh if every member gets a row."""
+
+    @property
+    def min_gas(self) -> int:
+        """The gas for a row of every member.
+
+        An endpoint's estimate leaves out the members without stake. Any staker could give them some just before the
+        refresh, which would then run out of gas.
+        """
+        return min(self.most_gas, GAS_CAP)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,8 +81,8 @@ class TableRefresher(Protocol):
     async def balance(self) -> int:
         """Return the wei from which the verifier reimburses refreshes."""
 
-    def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
-        """Encode the call that refreshes a set's table."""
+    async def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
+        """Return the call that refreshes a set's table, with the gas for its current members."""
 
 
 class OwnVerifier(DeployedContract):
@@ -99,20 +113,24 @@ class OwnVerifier(DeployedContract):
         latest = await self.latest_timestamp(operator_set)
         return int(await self.read_one("getOperatorCount", operator_set, latest))
 
-    async def roster(self, operator_set: OperatorSetId) -> Hashable:
+    async def roster(self, operator_set: OperatorSetId) -> tuple[Sequence[Address], Sequence[Address], int]:
         """Return the set's members, its strategies and the number of its slashes."""
         abi = load_contract("LocalAllocationManager")
         manager = await self.read_one("allocationManager")
-        views = "getMembers", "getStrategiesInOperatorSet", "getSlashCount"
-        return tuple([await self.chain.view(abi, manager, view, operator_set) for view in views])
+        (members,) = await self.chain.view(abi, manager, "getMembers", operator_set)
+        (strategies,) = await self.chain.view(abi, manager, "getStrategiesInOperatorSet", operator_set)
+        (slashes,) = await self.chain.view(abi, manager, "getSlashCount", operator_set)
+        return members, strategies, slashes
 
     async def balance(self) -> int:
         """Return the wei from which the verifier reimburses refreshes."""
         return await self.chain.balance(self.address)
 
-    def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
-        """Encode the call that refreshes a set's table."""
-        return RefreshTable(self.address, self.contract.encode_call("refresh", operator_set))
+    async def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
+        """Return the call that refreshes a set's table, with the gas for its current members."""
+        members, strategies, _ = await self.roster(operator_set)
+        data = self.contract.encode_call("refresh", operator_set)
+        return RefreshTable(self.address, data, most_gas=estimate_refresh_gas(len(members), len(strategies)))
 
 
 async def open_own_verifiers(chain: EvmChain) -> list[OwnVerifier]:

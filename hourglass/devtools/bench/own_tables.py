@@ -219,7 +219,7 @@ async def _measure_refresh(
     sender = TransactionSender(chain, anvil.accounts[1])
     for wait_s in (1, REFRESH_INTERVAL_S):  # The first refresh adds the new members.
         await anvil.mine_at(await anvil.block_timestamp() + wait_s)
-        receipt = await sender.send(verifier.build_refresh_call(operator_set))
+        receipt = await sender.send(await verifier.build_refresh_call(operator_set))
     snapshot, _, _ = await verifier.read(
         "snapshotOf", operator_set, await verifier.latest_timestamp(operator_set)
     )

@@ -198,7 +198,7 @@ class TemplateService:
         while self.refresh_at is not None and self.refresh_at <= time:
             await self._mine_at(self.refresh_at)
             verifier = OwnVerifier.at(self.chain, self.deployment.operator_table)
-            call = verifier.build_refresh_call(self.deployment.operator_set_id(SET))
+            call = await verifier.build_refresh_call(self.deployment.operator_set_id(SET))
             await self._send_and_record(self.aggregators[0], call, self.refreshes)
             await self.schedule_refresh()
         await self._mine_at(time)

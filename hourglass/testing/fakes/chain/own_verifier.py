@@ -54,8 +54,8 @@ class MemoryVerifier(TableRefresher):
         """Return the wei from which the verifier reimburses refreshes."""
         return (await self.chain.visible_head_with_state()).state.own_verifier.balance_wei
 
-    def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
-        """Encode the call that refreshes a set's table."""
+    async def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
+        """Return the call that refreshes a set's table. The fake's estimate already covers every member."""
         return build_refresh_call(operator_set)
 
     async def _read_set(self, operator_set: OperatorSetId) -> tuple[StoredSet, int]:
