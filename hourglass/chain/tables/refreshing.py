@@ -36,8 +36,8 @@ class RefreshTable(CallContract):
     is_reimbursable = True
     is_essential = True
 
-    most_gas: int = field(default=0, kw_only=True)
-    """The gas of the refresh if every member gets a row."""
+    most_gas: int = field(default=0, kw_only=True, compare=False)
+    """The gas if every member gets a row. It is not compared, so that a retry after a join shares the pending nonce."""
 
     @property
     def min_gas(self) -> int:

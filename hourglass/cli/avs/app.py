@@ -121,7 +121,8 @@ async def apply(
     again after the timelock's delay. After an interruption, it sends only what is missing.
 
     With `tables: own`, any account also refreshes the operator tables that are due, and tops up the balance from which
-    the verifier reimburses aggregators. --key pays no top-up while the next changes need another account's key.
+    the verifier reimburses aggregators. A --key that can send none of the changes, because they need another ordinary
+    account's key, only refreshes.
 
     Exits with 2 if --key can send nothing because the next transactions need another account's key.
     """

@@ -397,6 +397,17 @@ async def test_no_history_of_stake_gas_or_funds_delays_a_change_of_the_roster(ch
 
 
 @on_virtual_time
+async def test_a_refresh_with_the_gas_for_another_member_shares_the_pending_transaction():
+    async with launch(FIRST) as avs:
+        avs.set_members(FIRST, SECOND)
+        await avs.run_for(BLOCK_S)
+        sender = TransactionSender(MemoryChain(avs.ledger), ACCOUNTS[0])
+        calls = [replace(build_refresh_call(KEY), most_gas=gas) for gas in (2_000_000, 2_100_000)]
+        *receipts, _ = await asyncio.gather(*map(sender.send, calls), avs.run_for(2 * BLOCK_S))
+        assert receipts == avs.receipts * 2
+
+
+@on_virtual_time
 async def test_a_lost_race_does_not_delay_the_next_join():
     async with launch(FIRST) as avs:
         avs.front_run = avs.refresh
