@@ -377,7 +377,7 @@ class Joining:
         if key_data is not None:
             async for step in self._register_key(entry, key_data, is_member):
                 yield step
-        elif not is_member:
+        elif not is_member or not any(await core.read("getKeyHash", key, operator, of="key_registrar")):
             # An earlier key may still be registered, and joining would put the stake behind it unchecked.
             yield Wait("signing key", f"Joining {name} needs the key that the signer holds. {SIGNER_ADVICE}")
             return

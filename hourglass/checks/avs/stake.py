@@ -103,23 +103,22 @@ class StakeChecks:
     async def uses(self) -> list[Use]:
         """Return the on-chain requirements of the destination chains and the workflows' latest versions."""
         if self._uses is None:
-            uses = [
-                Use(
-                    f"workflow {workflow.definition.name}",
-                    phase.consensus_threshold,
-                    phase.required_stake,
-                    phase.timeout_s,
-                )
-                for workflow in await read_latest_workflows(self.source, self._history)
-                for index, phase in enumerate(workflow.definition.phases)
-                if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
-            ]
+            workflows = await read_latest_workflows(self.source, self._history)
+            uses = [use for workflow in workflows for use in self._list_uses(workflow)]
             for site in self.destinations:
                 threshold, least = [await _read_deliveries(site, name) for name in ("threshold", "minStake")]
                 if threshold:
                     uses.append(Use(f"chain {site.chain_id}", threshold, least))
             self._uses = uses
         return self._uses
+
+    def _list_uses(self, workflow: RegisteredWorkflow) -> list[Use]:
+        name = f"workflow {workflow.definition.name}"
+        return [
+            Use(name, phase.consensus_threshold, phase.required_stake, phase.timeout_s)
+            for index, phase in enumerate(workflow.definition.phases)
+            if phase.consensus_threshold and workflow.operator_set(PhaseIndex(index)) == self.key
+        ]
 
     async def thresholds(self) -> list[int]:
         """Return the thresholds in use, in ascending order."""
@@ -295,7 +294,7 @@ class StakeChecks:
         earlier tables, and starts with a space.
         """
         earlier = await read_earlier_tables(self.source, self.key, self._history.logs_since)
-        least = min((use.min_stake for use in await self.uses()), default=0)
+        least = await self._read_least_stake()
         usable = [
             table for table in earlier.values() if table and sum(table.total_weights[:1]) >= max(least, 1)
         ]
@@ -305,6 +304,13 @@ class StakeChecks:
         if has_unreadable := None in earlier.values():
             remark += " An earlier table is still valid, but could not be read, and may cost less."
         return [latest, *usable], remark, has_unreadable
+
+    async def _read_least_stake(self) -> int:
+        """Return the lowest minimum stake in use. An earlier version counts, because its feeds and phases remain."""
+        minimums = [use.min_stake for use in await self.uses()]
+        for workflow in await read_workflows(self.source, self._history):
+            minimums += [use.min_stake for use in self._list_uses(workflow)]
+        return min(minimums, default=0)
 
     def _list_losses(
         self, table: AnyTable | None, stakes: Mapping[Address, Sequence[int]], wads: Sequence[int]

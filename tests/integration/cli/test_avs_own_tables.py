@@ -27,7 +27,7 @@ from support.guides.avs_own_tables import (
 from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs import applying
-from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY
+from hourglass.avs.deployment import KEYS, MACHINE, MANAGER, TABLE_REGISTRY
 from hourglass.avs.networks import TRANSPORTER_WARNING
 from hourglass.avs.planning import set_sizes
 from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
@@ -74,6 +74,12 @@ def upkeep_waits(output: Any) -> list[str]:
 
 def verdicts(results: Any) -> list[tuple[str, Reason | None]]:
     return [(result.verdict.value, result.reason) for result in results]
+
+
+async def register_version(launch: Launch, required_ether: int) -> None:
+    machine = read_invitation(launch)["chain"]["contracts"]["state_machine"]
+    phase = "fetch", 0, 60, [], b"", 1, b"", required_ether * 10**18, 6_667
+    await launch.send(launch.account("owner"), MACHINE, machine, "registerWorkflow", "price", [phase], [])
 
 
 async def test_a_launch_has_a_table_and_a_funded_verifier_without_a_reservation(launch: Launch) -> None:
@@ -240,11 +246,25 @@ async def test_check_warns_until_the_last_table_in_which_one_operator_signs_alon
     row = await grade_after(2, 2, 3, 4)
     assert (row["verdict"], "more than 50 " in str(row)) == ("warns", True)
     # A deployed feed keeps its own minimum, so a workflow's higher one protects nothing.
-    machine = read_invitation(launch)["chain"]["contracts"]["state_machine"]
-    phase = "fetch", 0, 60, [], b"", 1, b"", 100 * 10**18, 6_667
-    await launch.send(launch.account("owner"), MACHINE, machine, "registerWorkflow", "price", [phase], [])
+    await register_version(launch, required_ether=100)
     assert (await grade_after(2))["verdict"] == "warns"
     assert (await grade_after(10 * DAY_S))["verdict"] == "passes"
+
+
+@pytest.mark.parametrize(
+    ("minimums", "verdict"), [([150], "passes"), ([50, 150], "fails"), ([150, 50], "fails"), ([], "fails")]
+)
+async def test_an_earlier_table_lowers_the_cost_of_a_false_result_if_any_version_accepts_it(
+    launch: Launch, minimums: list[int], verdict: str
+) -> None:
+    for name in ("operator-1", "operator-4"):
+        await join(launch, name, Address.parse(read_invitation(launch)["avs"]))
+    await advance(launch, 2)
+    await launch.apply()
+    for ether in minimums:
+        await register_version(launch, ether)
+    row, _ = await check_avs(launch, "value at risk", options=("--value-at-risk", "50 ether"))
+    assert row["verdict"] == verdict
 
 
 async def test_concentration_is_unknown_while_an_earlier_table_cannot_be_read(launch: Launch) -> None:
@@ -362,6 +382,15 @@ async def test_an_operator_with_a_standalone_signer_allocates_and_refreshes_but_
     with pytest.raises(ConfigError) as raised:
         await join_as(launch, "operator", "--operator-set", "2")
     assert (raised.value.reason, await launch.nonces("operator-1")) == (Reason.KEY_UNUSABLE, before)
+
+    # Other tools can make the operator a member without a key, whose stake would be slashable but never count.
+    core = launch.rehearsal.addresses
+    account = launch.account("operator-1")
+    await launch.send(account, KEYS, core.key_registrar, "deregisterKey", account.address, (joined["avs"], 1))
+    registration = account.address, (joined["avs"], [1], b"")
+    await launch.send(account, MANAGER, core.allocation_manager, "registerForOperatorSets", *registration)
+    keyless = await join_as(launch, "operator", *OPERATOR_OPTIONS)
+    assert ("signing key" in waits(keyless), keyless["sent"]) == (True, [])
 
 
 async def test_a_key_change_ends_with_the_next_refresh(launch: Launch, tmp_path: Path) -> None:

@@ -72,9 +72,9 @@ async def join_as(launch: Launch, role: str, *options: str, key: str | None = No
     return await launch.command("avs", "join", str(folder / "invitation.yaml"), "--yes", *options)
 
 
-async def check_avs(launch: Launch, *names: str) -> list[dict[str, Any]]:
+async def check_avs(launch: Launch, *names: str, options: tuple[str, ...] = ()) -> list[dict[str, Any]]:
     """Return the rows of `avs check` that belong to these checks, or all rows."""
-    words = "avs", "check", str(launch.file), "-o", "json"
+    words = "avs", "check", str(launch.file), *options, "-o", "json"
     ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
     return [row for row in json.loads(ran.stdout)["checks"] if not names or row["check"] in names]
 
