@@ -31,6 +31,9 @@ MAY_BE_EMPTY = (
     "hourglass_aggregator_table_stale_timestamp_seconds",
     "hourglass_aggregator_table_due_timestamp_seconds",
     "hourglass_aggregator_table_rejected",
+    "hourglass_aggregator_table_refresh_failing",
+    "hourglass_aggregator_verifier_balance_ether",
+    "hourglass_aggregator_verifier_funded_refreshes",
     "hourglass_aggregator_overloaded",
     "hourglass_aggregator_evidence_timestamp_seconds",
     "hourglass_aggregator_schedule_dry_timestamp_seconds",
@@ -67,7 +70,7 @@ MAY_BE_EMPTY = (
     "hourglass_aggregator_remote_delivery_wait_seconds",
 )
 """The twins' tables never go stale and list everybody, nobody has signed twice, nothing is scheduled, the bus has no
-certificate, and there is no other chain."""
+certificate, the AVS has no verifier of its own, and there is no other chain."""
 
 
 @dataclass(slots=True)

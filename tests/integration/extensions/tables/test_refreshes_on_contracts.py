@@ -12,6 +12,7 @@ from support.guides.avs_launch import Launch, join, start_launch
 from support.waiting import eventually
 
 from aggregator import node as aggregator_node
+from aggregator.extensions.tables.metrics import refresh_metric_families
 from hourglass.avs.deployment import MANAGER
 from hourglass.certificate.operator_table import Operator
 from hourglass.chain.client import EvmChain
@@ -102,6 +103,11 @@ async def test_an_aggregator_adds_a_joining_operator_to_the_table_and_is_repaid(
     paid_wei, lost_wei = fund_wei - await avs.verifier.balance(), own_wei - await chain.balance(account)
     assert 0 <= lost_wei < paid_wei / 20
     assert job.unpaid_wei == 0
+    samples = {family.name: family.samples for family in refresh_metric_families(job)}
+    (balance,) = samples["hourglass_aggregator_verifier_balance_ether"]
+    (funded,) = samples["hourglass_aggregator_verifier_funded_refreshes"]
+    assert balance.labels == funded.labels == {"verifier": str(avs.verifier.address)}
+    assert (balance.value, funded.value > 30) == ((fund_wei - paid_wei) / 10**18, True)
 
 
 async def test_the_fake_verifier_finds_the_same_causes_as_the_contract(avs):
