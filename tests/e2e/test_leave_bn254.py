@@ -129,6 +129,8 @@ async def test_an_avs_leaves_bn254_by_the_page(walk: Walk) -> None:
     # Requests stop at a quorum. Every quorum needs the first agent, so if it restarts last, all get them again.
     for node in reversed(network.agents):
         await serve_both(walk, node)
+    # A journal covers a new operator set only from the second after the restart.
+    await network.anvil.increase_time(2)
 
     assert (await walk.run("hourglass workflow register workflow.py:on_ecdsa"))["version"] > 1
     walk.open_gate("ETH")

@@ -164,8 +164,17 @@ async def share_the_account(keeper: Project) -> Project:
 
 async def read_funds(keeper: Project) -> int:
     """Return the money that `status` reports, once `fees show` and `gas show` agree with it."""
-    funds = (await keeper.expect())["funds"]
-    fees, gas = await keeper.read_json("fees show"), await keeper.read_json("gas show")
+
+    async def read_while_unchanged():
+        """The aggregator can send a refund between two commands."""
+        before = (await keeper.expect())["funds"]
+        fees = await keeper.read_json("fees show")
+        gas = await keeper.read_json("gas show")
+        after = (await keeper.expect())["funds"]
+        is_unchanged = [row["wei"] for row in before] == [row["wei"] for row in after]
+        return (after, fees, gas) if is_unchanged else None
+
+    funds, fees, gas = await eventually(read_while_unchanged, "the funds to stay unchanged")
     shown = {"balance": fees["credit in ether"], "locked": fees["locked"], "gas deposit": gas["balance"]}
     for kind, amount in shown.items():
         assert sum(int(each["wei"]) for each in funds if each["kind"] == kind) == ETHER.parse_amount(
