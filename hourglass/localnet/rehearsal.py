@@ -81,6 +81,10 @@ class Rehearsal:
     _triggers: dict[SetKey, tuple[Any, int]] = field(default_factory=dict)
     """Each operator set's members and number of slashes at its last update."""
     _mines_at_once: bool = True
+    _confirmations: int = 0
+    """The depth of the block from which tables are read. It is 1 once the chains run, because anvil can answer a call
+    at the head from the state of the block that it is mining, and nodes cannot rebuild such a table.
+    """
     _histories: list[StateHistory] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -98,6 +102,7 @@ class Rehearsal:
         `block_s` is the stake chain's block time, and the destination chain's is at most 2 s. With 0, both
         chains mine each transaction at once.
         """
+        self._confirmations = 1
         self._mines_at_once, stake_s = not block_s, block_s or IDLE_BLOCK_S
         await self._set_automine(self._mines_at_once)
         destination_blocks = ceil(stake_s / DESTINATION_BLOCK_S)
@@ -109,7 +114,7 @@ class Rehearsal:
             await self.chains[0].mine()
             await self.prune_states()
             try:
-                for avs, number in await self.transport_tables(only_due=True, confirmations=1):
+                for avs, number in await self.transport_tables(only_due=True):
                     announce(f"Transported the table of operator set {number} of {avs}.")
             except ChainError as error:
                 announce(f"A table was not transported, and will be tried again: {error}")
@@ -122,17 +127,14 @@ class Rehearsal:
     async def _set_automine(self, enabled: bool) -> None:
         await asyncio.gather(*(chain.set_automine(enabled) for chain in self.chains))
 
-    async def transport_tables(self, only_due: bool = False, confirmations: int = 0) -> list[SetKey]:
+    async def transport_tables(self, only_due: bool = False) -> list[SetKey]:
         """Send each changed or week-old table to both chains, and return its operator set. Raises ChainError.
 
-        Args:
-            only_due: Follow EigenLayer's schedule, in which only a join, an exit or a slash brings an update forward.
-            confirmations: The depth of the block that is read. Pass at least 1 while others send transactions: anvil
-                can answer a call at the head from the next block's state, and nodes cannot rebuild such a table.
+        With `only_due`, follow EigenLayer's schedule: only a join, an exit or a slash brings an update forward.
         """
         updated = []
         head = await self.chains[0].request("eth_getBlockByNumber", "latest", False)
-        block = hex(int(head["number"], 16) - confirmations)
+        block = hex(int(head["number"], 16) - self._confirmations)
         for key in await self._read(TABLE_REGISTRY, "getActiveGenerationReservations", block=block):
             last, sent_at = self._transported.get(key, (None, 0))
             is_recent = int(head["timestamp"], 16) < sent_at + REFRESH_INTERVAL_S
