@@ -116,6 +116,8 @@ async def pause_after_payouts_have_spent_the_budget(guard: Project, payouts: Pro
     for _ in range(7):
         await claims.send("claim(uint256)", 1)
     await claims.until_calls(12)
+    # A quick run of blocks lowers the base fee that the payouts pay, so the guard's must be lower too.
+    world.base_fee_wei //= 2
     spent = (await guard.read_json("fees show"))["spent today"].removesuffix(" ETH")
     await world.do(f"fees deposit 0 --per-day {spent}")
     await pool.send("unpause()")
