@@ -1,6 +1,7 @@
 """Reads the current state of operator sets from the certificate verifier, for checks before an execution."""
 
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from hourglass.chain.encoding.codec import load_contract
@@ -84,8 +85,8 @@ async def read_earlier_tables(
 ) -> dict[ReferenceTimestamp, "AnyTable | None"]:
     """Return the tables before the latest that the verifier still accepts. One that cannot be rebuilt is None.
 
-    Only tables since the state machine's deployment are found. Empty tables are left out, because nobody can sign under
-    them. Raises ChainError.
+    Of EigenLayer's tables, only those since the state machine's deployment are found. Empty tables are left out,
+    because nobody can sign under them. Raises ChainError.
     """
     verifier, newest, is_ecdsa = await latest_table_info(chain, operator_set)
     if not newest:
@@ -93,6 +94,11 @@ async def read_earlier_tables(
     contract = load_contract("EcdsaOperatorTable" if is_ecdsa else "OperatorTable")
     (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
     oldest = (await chain.head()).timestamp - staleness_s if staleness_s else 0
+    if await chain.is_own_verifier(verifier):
+        return {
+            timestamp: await _read_earlier_table(chain, operator_set, timestamp)
+            for timestamp in await _list_replaced_tables(chain, verifier, operator_set, newest, oldest)
+        }
     logs = await logs_since(await chain.start_block(), verifier, (contract.event_topic("TableUpdated"),))
     events = filter(None, (contract.event(list(log.topics), log.data) for log in logs))
     timestamps = [
@@ -106,6 +112,26 @@ async def read_earlier_tables(
         for timestamp in timestamps
         if oldest <= timestamp < newest and not await root_is_disabled(chain, verifier, timestamp)
     }
+
+
+async def _list_replaced_tables(
+    chain: "EvmChain", verifier: Address, operator_set: OperatorSetId, newest: int, oldest: int
+) -> list[ReferenceTimestamp]:
+    """Return the timestamps of an own verifier's tables with rows, from `oldest` until before `newest`.
+
+    Logs would miss a table that someone stored before the state machine existed, which feeds accept too.
+    """
+    from hourglass.chain.tables.own import BN254_VERIFIER
+
+    # Both curves' verifiers have these functions.
+    view = partial(chain.view, load_contract(BN254_VERIFIER), verifier)
+    timestamps = []
+    _, timestamp, _ = await view("snapshotOf", operator_set, newest)
+    while timestamp >= max(oldest, 1):
+        if any(await view("getOperatorCount", operator_set, timestamp)):
+            timestamps.append(ReferenceTimestamp(timestamp))
+        _, timestamp, _ = await view("snapshotOf", operator_set, timestamp)
+    return timestamps[::-1]
 
 
 def _count_operators(table_updated: Mapping[str, Any], *, is_ecdsa: bool) -> int:

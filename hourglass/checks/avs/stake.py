@@ -54,6 +54,18 @@ VERSION_ADVICE = (
 
 
 @dataclass(frozen=True, slots=True)
+class _ValidTables:
+    """An operator set's tables that have not expired."""
+
+    accepted: Sequence[AnyTable | None]
+    """Those with enough stake for a workflow. None stands for the members' current stake."""
+    too_small: Sequence[AnyTable] = ()
+    remark: str = ""
+    """Sentences about the earlier tables, each after a space."""
+    has_unreadable: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Use:
     """A workflow or a destination chain that accepts an operator set's signatures."""
 
@@ -222,13 +234,9 @@ class StakeChecks:
         if not dominated:
             return result
         date = format_timestamp(max(table.reference_timestamp for table in dominated))
-        stake = format_shares(max(table.total_weights[0] for table in dominated))
-        advice = (
-            f"Until that table expires, rely only on feeds and forwarders that require more than {stake}."
-        )
         return warns(
             f"{result.seen} One operator can still sign alone under the earlier table of {date}.",
-            advice=f"{result.advice} {advice}".strip(),
+            advice=f"{result.advice} {_advise_higher_minimum(dominated)}".strip(),
         )
 
     async def check_value_at_risk(self) -> AsyncIterator[CheckResult]:
@@ -255,20 +263,22 @@ class StakeChecks:
             for each in exposures
             if each.terms and not obstacle
         ]
-        tables, remark, has_unreadable = ([None], "", False) if obstacle else await self._read_valid_tables()
+        tables = _ValidTables([None]) if obstacle else await self._read_valid_tables()
         threshold = (await self.thresholds())[0]
         least_wads = [min((wads.get(strategy, 0) for wads in rates), default=0) for strategy in strategies]
         stakes = dict(zip(members, rows, strict=True))
-        cost = min(
-            cheapest_quorum_loss(self._list_losses(table, stakes, least_wads), threshold) for table in tables
-        )
+
+        def cost_under(table: AnyTable | None) -> int:
+            return cheapest_quorum_loss(self._list_losses(table, stakes, least_wads), threshold)
+
+        cost = min(map(cost_under, tables.accepted))
         result = grade_value(sum(map(sum, rows)), cost, threshold, self.value_at_risk)
         if obstacle:
             result = replace(
                 result, seen=f"{result.seen} The cost is zero because {obstacle}.", advice=ARBITER_ADVICE
             )
         else:
-            result = replace(result, seen=result.seen + remark + describe_tolerances(self.key, latest))
+            result = replace(result, seen=result.seen + tables.remark + describe_tolerances(self.key, latest))
             # A version cannot be withdrawn, and only a consumer knows whether it still accepts one.
             earlier = [
                 workflow
@@ -281,29 +291,32 @@ class StakeChecks:
                 )
                 if result.verdict is CheckStatus.PASSES:
                     result = warns(result.seen, advice=VERSION_ADVICE)
-            if has_unreadable and result.verdict is CheckStatus.PASSES:
+            if result.verdict is CheckStatus.PASSES:
+                limit = self.value_at_risk or 0
+                cheap = [table for table in tables.too_small if cost_under(table) <= limit]
+                result = _warn_of_small_tables(result, cheap)
+            if tables.has_unreadable and result.verdict is CheckStatus.PASSES:
                 result = unclear(result.seen, advice=self._unreadable_advice)
         if len(strategies) > 1:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
         yield result
 
-    async def _read_valid_tables(self) -> tuple[list[AnyTable | None], str, bool]:
-        """Return the tables under which a quorum can sign, a remark, and whether an earlier table was unreadable.
+    async def _read_valid_tables(self) -> _ValidTables:
+        """Return the tables under which a quorum can sign.
 
-        A running phase keeps its table, and a feed accepts any table that has not expired. The remark is about the
-        earlier tables, and starts with a space.
+        A running phase keeps its table, and a feed accepts any table that has not expired.
         """
         earlier = await read_earlier_tables(self.source, self.key, self._history.logs_since)
         least = await self._read_least_stake()
-        usable = [
-            table for table in earlier.values() if table and sum(table.total_weights[:1]) >= max(least, 1)
-        ]
+        staked = [table for table in earlier.values() if table and any(table.total_weights[:1])]
+        usable = [table for table in staked if table.total_weights[0] >= least]
+        too_small = [table for table in staked if table.total_weights[0] < least]
         latest, remark = (await operator_set_state(self.source, self.key)).table, ""
         if latest and any(table.total_weights < latest.total_weights for table in usable):
             remark = " An earlier table with less stake counts until it expires."
         if has_unreadable := None in earlier.values():
             remark += " An earlier table is still valid, but could not be read, and may cost less."
-        return [latest, *usable], remark, has_unreadable
+        return _ValidTables([latest, *usable], too_small, remark, has_unreadable)
 
     async def _read_least_stake(self) -> int:
         """Return the lowest minimum stake in use. An earlier version counts, because its feeds and phases remain."""
@@ -333,6 +346,23 @@ class StakeChecks:
         site = self.deployment.stake
         registry = site.eigenlayer("cross_chain_registry")
         return int((await site.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key))[1])
+
+
+def _warn_of_small_tables(result: CheckResult, tables: Sequence[AnyTable]) -> CheckResult:
+    """Turn a passed check into a warning if it would fail under these tables, which only a feed can accept."""
+    if not tables:
+        return result
+    date = format_timestamp(max(table.reference_timestamp for table in tables))
+    return warns(
+        f"{result.seen} A false result costs less under the earlier table of {date}, which no workflow accepts. A feed "
+        "with a lower minimum stake does.",
+        advice=_advise_higher_minimum(tables),
+    )
+
+
+def _advise_higher_minimum(tables: Sequence[AnyTable]) -> str:
+    stake = format_shares(max(table.total_weights[0] for table in tables))
+    return f"Until that table expires, rely only on feeds and forwarders that require more than {stake}."
 
 
 def _list_weights(table: AnyTable) -> list[int]:
