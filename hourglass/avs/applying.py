@@ -107,16 +107,21 @@ class Applier:
                 plan = await make_plan(self.deployment)
         return plan
 
-    async def keep_tables(self, *, may_fund: bool) -> bool:
+    async def keep_tables(self, approved_wei: int, *, may_fund: bool) -> bool:
         """Send the due refreshes and top-ups, and return True if any was sent. Raises ChainError.
 
         A call that this account cannot pay for is left waiting, because the AVS's changes do not depend on it. Without
-        `may_fund`, so is each top-up.
+        `may_fund`, so is each top-up. Together, the top-ups send at most `approved_wei`, which the plan has shown.
         """
         site = self.deployment.source
         sent_before = len(self.sent)
         for change in await plan_upkeep(self.deployment):
-            problem = await self._send_upkeep(site, change, may_fund=may_fund)
+            wei = change.call.value_wei
+            if wei > approved_wei:
+                problem: str | None = "The plan did not show that amount, so run this command again."
+            else:
+                approved_wei -= wei
+                problem = await self._send_upkeep(site, change, may_fund=may_fund)
             if problem is not None:
                 detail = f"Someone must {change.description}. {problem}"
                 self.waiting.append({"chain": site.chain_id, "for": "upkeep", "detail": detail})

@@ -12,6 +12,7 @@ from hourglass.chain.transactions.spending import UNPAID_PERCENT
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.checks.node.resources import NodeResources
 from hourglass.checks.results import CheckResult, CheckStatus, passes, warns
+from hourglass.checks.table_supply import check_refresh_funds
 from hourglass.common.amounts import ETHER_DECIMALS, WEI_PER_ETHER, format_units, to_wei
 from hourglass.reasons import Reason
 
@@ -20,13 +21,17 @@ LOW_BALANCE_WEI = WEI_PER_ETHER // 20
 
 
 async def check_account_balance(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check that the aggregator's balance and spending limits allow submitting a result at current gas fees."""
+    """Check that the aggregator's balance and spending limits allow it to submit a result and to refresh a table."""
     chain = resources.chain.get()
-    balance, (quote, gas) = await chain.balance(resources.keys.get().address), await cost_of_result(chain)
+    address = resources.keys.get().address
+    balance = await chain.balance(address)
+    quote, gas = await cost_of_result(chain)
     yield evaluate_balance(balance, quote, gas, resources.network_settings.chain)
     if isinstance(resources.settings, AggregatorConfig):
         limit = resources.settings.strangers_ether_per_day
         if (result := check_third_party_budget(quote, gas, limit)) is not None:
+            yield result
+        async for result in check_refresh_funds(chain, address, resources.network_settings.chain):
             yield result
 
 

@@ -159,8 +159,10 @@ async def apply(
             outputs.write_network_file(network_file, deployment, invitation)
             outputs.write_invitation(invitation, deployment)
             written = {"network file": str(network_file), "invitation": str(invitation)}
-        # A key that may have been passed by mistake still refreshes, which is reimbursed, but gives no ether away.
-        if await applier.keep_tables(may_fund=key is None or not applier.needs_another_key):
+        # A key that may have been passed by mistake still refreshes, because work can depend on that, but pays no
+        # top-up.
+        approved_wei = sum(row["wei"] for row in fields["upkeep"])
+        if await applier.keep_tables(approved_wei, may_fund=key is None or not applier.needs_another_key):
             remaining = await make_plan(deployment)
         if key is not None:
             applier.require_useful_key()

@@ -35,6 +35,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S, REFRESH_INTERVAL_S
 from hourglass.chain.tables.own import BN254_VERIFIER
 from hourglass.chain.tables.refresh_gas import max_members
+from hourglass.checks.node.account import check_account_balance
 from hourglass.checks.node.chain import check_endpoint_limits, check_state_machine
 from hourglass.checks.node.operator_sets import check_operator_sets
 from hourglass.checks.node.tables import check_table_supply
@@ -112,6 +113,35 @@ async def test_upkeep_waits_for_a_key_and_for_ether_and_blocks_nothing(launch: L
         assert ["too little ether" in wait for wait in upkeep_waits(output)] == [True] * (2 - len(expected))
     assert sent(await launch.apply("guardian")) == [top_up["change"]]
     assert (await launch.plan())["upkeep"] == []
+
+
+async def test_apply_sends_no_top_up_that_came_due_after_the_plan(launch: Launch, monkeypatch) -> None:
+    run = applying.Applier.run
+
+    async def drain_and_run(*arguments: Any) -> Any:
+        await launch.source.request("anvil_setBalance", verifier_of(launch), "0x0")
+        return await run(*arguments)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(applying.Applier, "run", drain_and_run)
+        output = await launch.apply()
+    assert (sent(output), "run this command again" in upkeep_waits(output)[0]) == ([], True)
+    (top_up,) = sent(await launch.apply())
+    assert verifier_of(launch) in top_up
+
+
+async def test_doctor_warns_if_an_aggregator_could_not_refresh_in_a_gas_spike(launch: Launch) -> None:
+    joined = await join_as(launch, "aggregator", key="aggregator-1")
+    assert verdicts(await examine(joined, check_account_balance)) == [("passes", None)]
+    # This much pays for results, and raises no alert.
+    await launch.source.request("anvil_setBalance", joined["account"], hex(5 * 10**16))
+    with editing(joined["settings"]) as settings:
+        settings["chain"]["budget_ether_per_day"] = 0.05
+    assert verdicts(await examine(joined, check_account_balance)) == [
+        ("passes", None),
+        ("warns", Reason.INSUFFICIENT_FUNDS),
+        ("warns", Reason.SPEND_CAPPED),
+    ]
 
 
 async def test_apply_succeeds_if_an_aggregator_refreshes_first(
@@ -252,7 +282,7 @@ async def test_check_warns_until_the_last_table_in_which_one_operator_signs_alon
 
 
 @pytest.mark.parametrize(
-    ("minimums", "verdict"), [([150], "passes"), ([50, 150], "fails"), ([150, 50], "fails"), ([], "fails")]
+    ("minimums", "verdict"), [([150], "warns"), ([50, 150], "fails"), ([150, 50], "fails"), ([], "fails")]
 )
 async def test_an_earlier_table_lowers_the_cost_of_a_false_result_if_any_version_accepts_it(
     launch: Launch, minimums: list[int], verdict: str
@@ -265,6 +295,22 @@ async def test_an_earlier_table_lowers_the_cost_of_a_false_result_if_any_version
         await register_version(launch, ether)
     row, _ = await check_avs(launch, "value at risk", options=("--value-at-risk", "50 ether"))
     assert row["verdict"] == verdict
+    assert ("A feed with a lower minimum" in row["seen"]) == (verdict == "warns")
+    await advance(launch, 10 * DAY_S)
+    await launch.apply()
+    row, _ = await check_avs(launch, "value at risk", options=("--value-at-risk", "50 ether"))
+    assert row["verdict"] == "passes"
+
+
+async def test_check_finds_a_table_that_is_older_than_the_state_machine(launch: Launch) -> None:
+    for name in ("operator-1", "operator-4"):
+        await join(launch, name, Address.parse(read_invitation(launch)["avs"]))
+    await advance(launch, 2)
+    await launch.apply()
+    head = int(await launch.source.request("eth_blockNumber"), 16)
+    with patch("hourglass.chain.reading.event_reader.EventReader.start_block", return_value=head):
+        row, _ = await check_avs(launch, "value at risk", options=("--value-at-risk", "50 ether"))
+    assert row["verdict"] == "fails"
 
 
 async def test_concentration_is_unknown_while_an_earlier_table_cannot_be_read(launch: Launch) -> None:
