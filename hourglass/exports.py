@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from hourglass.errors import PermanentError
 from hourglass.project.contract_addresses import contract_address
 from hourglass.project.contract_objects import contract
+from hourglass.project.stated_rules import find_caller_rules
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.triggers import (
     all_of,
@@ -77,6 +78,7 @@ from hourglass.workflow.reducers.votes import (
     weighted_vote,
     weighted_vote_with,
 )
+from hourglass.workflow.rules import find_rules_with
 from hourglass.workflow.streams.actions import Action
 from hourglass.workflow.streams.alarms import Found
 from hourglass.workflow.streams.feed_updates import moved_by
@@ -89,6 +91,9 @@ if TYPE_CHECKING:
     from hourglass.workflow.identifiers import Address
 else:
     from hourglass.workflow.encoding.addresses import AuthorAddress as Address
+
+# Every author's code imports this module before it creates a workflow.
+find_rules_with(find_caller_rules)
 
 __all__ = [
     "Action",

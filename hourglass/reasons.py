@@ -1586,9 +1586,9 @@ class Reason(Enum):
     )
     BUNDLE_FORMAT_UNSUPPORTED = (
         "bundle_format_unsupported", Fault.OPERATOR,
-        "The bundle has a newer format.",
+        "The bundle has a newer format, or follows newer rules.",
         "The author built it with a later version of Hourglass.",
-        "Upgrade Hourglass.",
+        "Upgrade Hourglass. Until a quorum of operators has, the author can lower `rules` in hourglass.yaml.",
     )
     RELEASE_DIFFERS = (
         "release_differs", Fault.AUTHOR,

@@ -15,7 +15,7 @@ from agent.performers.config import PerformerConfig
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.performers.python import PythonPerformer
 from agent.performers.reducing import BuiltinReducers
-from agent.performers.source_files import source_folders
+from agent.performers.source_files import rule_files, source_folders
 from agent.sandbox.config import SandboxConfig
 from agent.sandbox.confinement import Confinement, protected_paths
 from agent.sandbox.quota import Quota
@@ -106,7 +106,7 @@ def _confinement(
     if sandbox is None:
         return None
     folders = tuple(path for path in sandbox.readable if path.is_dir())
-    readable = (*source_folders(specs), *sandbox.readable)
+    readable = (*source_folders(specs), *rule_files(specs), *sandbox.readable)
     return Confinement(readable, folders, Quota(sandbox.limits), protected, hidden=sandbox.hidden)
 
 

@@ -62,6 +62,7 @@ from hourglass.workflow.handler.chain_reads import (
 )
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.streams.series import TickValue
 
 START_TIMEOUT_S = 30.0
@@ -88,6 +89,7 @@ class PythonPerformer:
     confinement: Confinement | None = None
     release: bytes | None = None
     egress: Egress | None = None
+    release_rules: Rules = Rules.UNSTATED
     workflow_egress: dict[bytes | None, Egress] = field(default_factory=dict)
     """The HTTP gateway access (`Egress`) of each loaded workflow, by definition hash. The key None belongs to the task
     handler.
@@ -133,6 +135,7 @@ class PythonPerformer:
         confinement: Confinement | None = None,
         release: bytes | None = None,
         egress: Egress | None = None,
+        release_rules: Rules = Rules.UNSTATED,
     ) -> AsyncIterator["PythonPerformer"]:
         """Start the worker process, and stop it on exit.
 
@@ -142,6 +145,7 @@ class PythonPerformer:
             confinement: The sandbox, which is applied before any workflow code is imported.
             release: A release's digest, which becomes part of each definition. A release handles no TaskMailbox tasks.
             egress: Performs `ctx.http` requests. Without it, they fail with NO_HTTP.
+            release_rules: The rules in the release's manifest. Other code follows those of its project's file.
 
         Raises:
             ConfigError: CODE_DOES_NOT_LOAD if a workflow fails to load, PERFORMER_CRASHED if the worker dies or times
@@ -151,7 +155,7 @@ class PythonPerformer:
         if release is not None and confinement is None:
             raise ValueError(f"release 0x{release.hex()} needs a confinement")
         async with asyncio.TaskGroup() as tasks:
-            performer = cls(tuple(specs), environment, tasks, confinement, release, egress)
+            performer = cls(tuple(specs), environment, tasks, confinement, release, egress, release_rules)
             try:
                 await performer._start()
                 yield performer
@@ -456,7 +460,7 @@ class PythonPerformer:
         try:
             sources = await self._confined_sources()
             worker = await start_process(
-                self.specs, self.environment, self._tasks, self.confinement, self.release
+                self.specs, self.environment, self._tasks, self.confinement, self.release, self.release_rules
             )
             try:
                 hello = await metered(self._read_hello(worker), worker.quota)

@@ -39,6 +39,7 @@ from agent.sandbox.thread_gate import admit_threads
 from hourglass.errors import HandlerError
 from hourglass.project.provided_modules import provided_modules
 from hourglass.reasons import Reason
+from hourglass.workflow.rules import Rules
 
 WORKER = Path(__file__).with_name("python_worker.py")
 READ_BYTES = 65_536
@@ -259,6 +260,7 @@ async def start_process(
     tasks: asyncio.TaskGroup,
     confinement: Confinement | None = None,
     release: bytes | None = None,
+    release_rules: Rules = Rules.UNSTATED,
 ) -> PythonProcess:
     """Start a worker process.
 
@@ -267,7 +269,7 @@ async def start_process(
 
     Raises OSError, or ConfigError(SANDBOX_EXPOSES_SECRET | SANDBOX_UNAVAILABLE).
     """
-    options: Message = {"release": None if release is None else release.hex()}
+    options: Message = {"release": None if release is None else release.hex(), "rules": release_rules}
     is_confined = confinement is not None and not confinement.is_waived
     if is_confined:
         # Without /proc, the supervisor would kill the launcher before it could report the cause.

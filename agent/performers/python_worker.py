@@ -77,6 +77,7 @@ from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers.fields import reduce_remaining, require_lengths
 from hourglass.workflow.release import with_release
+from hourglass.workflow.rules import Rules, pin_rules
 from hourglass.workflow.starting_event import EventPosition
 from hourglass.workflow.streams.actions import ACTION
 from hourglass.workflow.streams.decimals import scale_items, scale_result
@@ -524,6 +525,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
     release = None if options["release"] is None else bytes.fromhex(options["release"])
     sys.path[:0] = import_paths = options.get("import_paths", [])
     if release is not None:
+        pin_rules(Rules(options["rules"]))
         sys.path[:0] = _standard_library_paths()
         _unload_locked_packages(import_paths)
         _guard_bundled_modules(specs, import_paths)

@@ -7,6 +7,10 @@ from hashlib import sha256
 from itertools import islice
 from pathlib import Path
 
+from hourglass.project.contract_addresses import PROJECT, project_folder
+from hourglass.project.stated_rules import read_rules
+from hourglass.workflow.rules import Rules
+
 MAX_WATCHED_FILES = 1_000
 SKIPPED_FOLDERS = frozenset({"node_modules", "site-packages", "__pycache__"})
 
@@ -24,6 +28,12 @@ def source_folders(specs: Iterable[str]) -> tuple[Path, ...]:
                 folder = folder.parent
             folders.append(folder)
     return tuple(dict.fromkeys(folders))
+
+
+def rule_files(specs: Iterable[str]) -> tuple[Path, ...]:
+    """Return the projects' files that state the workflows' rules. Raises ConfigError if one is invalid."""
+    projects = dict.fromkeys(map(project_folder, source_folders(specs)))
+    return tuple(folder / PROJECT for folder in projects if read_rules(folder) is not Rules.UNSTATED)
 
 
 def hash_sources(specs: Iterable[str]) -> dict[str, str]:

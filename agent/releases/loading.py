@@ -39,7 +39,12 @@ async def load_release(
         (code,), (packages,), quota, protected, directory=code, is_waived=waiver is not None
     )
     async with PythonPerformer.start(
-        manifest.specs(code), environment, confinement=confinement, release=digest, egress=egress
+        manifest.specs(code),
+        environment,
+        confinement=confinement,
+        release=digest,
+        egress=egress,
+        release_rules=manifest.rules,
     ) as performer:
         differing = [
             entry.name

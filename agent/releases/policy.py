@@ -33,7 +33,7 @@ MAX_STEP_S = 300
 """Limits how much review time one chain read can add: this many seconds plus the poll interval. A longer gap between
 reads means that the agent was suspended or that its endpoint lagged.
 """
-CODE_FIELDS = ("workflows", "format")
+CODE_FIELDS = ("workflows", "format", "rules")
 WAITING = frozenset({ReleaseStatus.WAITING_FOR_DELAY, ReleaseStatus.WAITING_FOR_APPROVAL})
 
 

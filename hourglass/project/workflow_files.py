@@ -32,6 +32,7 @@ from hourglass.project.contract_addresses import (
 from hourglass.project.contract_objects import is_loading_workflow, requested_abi_files
 from hourglass.project.handler_sources import exception_text
 from hourglass.project.name_clashes import INTERNAL_PACKAGES
+from hourglass.project.stated_rules import find_rules_of, read_rules
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
@@ -46,7 +47,7 @@ class _ExecutedModule:
     """The (project folder, contract name) pairs that were looked up while the module ran."""
     abi_files: frozenset[Path]
     inputs: object
-    """A snapshot of the module's source, the environment, its addresses and its ABIs, taken after the module ran. A
+    """A snapshot of the module's source, the environment, its addresses, ABIs and rules, taken after the module ran. A
     change makes the cached module outdated.
     """
 
@@ -71,8 +72,8 @@ class UncachedLoader(SourceFileLoader):
 class ExecutedFiles:
     """A cache of modules by file path, and an import hook that serves imports from the cache.
 
-    In a CLI command, a cached module expires when its source, the environment or `addresses.json` changes. For example,
-    `hourglass dev` reloads a workflow after deploying contracts, and the workflow must then see the new addresses.
+    In a CLI command, a cached module expires when its source, its rules, the environment or `addresses.json` changes.
+    For example, `hourglass dev` reloads a workflow after deploying contracts, and it must then see the new addresses.
     """
 
     def __init__(self) -> None:
@@ -184,9 +185,10 @@ def _snapshot_module_inputs(
     files = (path, *sorted({folder / ADDRESSES for folder, _ in contracts} | abi_files))
     # Connecting to a network sets the chain, which affects only the addresses of contracts.
     chain = os.environ.get(CHAIN, str(LOCAL_CHAIN)) if contracts else ""
-    return dict(os.environ) | {CHAIN: chain}, [
-        file.read_bytes() if file.is_file() else None for file in files
-    ]
+    contents = [file.read_bytes() if file.is_file() else None for file in files]
+    # Modules never expire in the handler process, where a release's rules do not come from a file.
+    rules = read_rules(project_folder(path.parent)) if executed_files.expires else None
+    return dict(os.environ) | {CHAIN: chain}, contents, rules
 
 
 SOURCE_FOLDER = "src"
@@ -199,6 +201,7 @@ def load_workflow(spec: str) -> Workflow:
     location, name = _parse_spec(spec)
     requested_contracts.clear()
     requested_abi_files.clear()
+    find_rules_of.cache_clear()
     loading = is_loading_workflow.set(True)
     try:
         # Keep import-time prints out of stdout, which scripts may parse.

@@ -10,6 +10,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.project.contract_objects import requested_abi_files
+from hourglass.project.stated_rules import parse_project_rules
 from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, pack_bundle
@@ -26,6 +27,7 @@ from hourglass.releases.selection import ALL_RULES, CURRENT_RULES, BuildRules, r
 from hourglass.releases.source_checks import Use, find_uses
 from hourglass.releases.text import escaped, quoted
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.rules import Rules
 
 
 def build_bundle(
@@ -65,13 +67,32 @@ def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, by
     uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
     _check_named_abi_files(root, uses.abi_files, files)
     chains = tuple(sorted({chain_id for workflow in workflows.values() for chain_id in workflow.chains}))
+    followed = _read_followed_rules(files)
+    for spec, workflow in workflows.items():
+        _check_rules(spec, workflow, followed)
     return Manifest(
         tuple(sorted(_entry(workflow, spec) for spec, workflow in workflows.items())),
         tuple(sorted({host for workflow in workflows.values() for host in workflow.hosts})),
         tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
         format=SECOND_FORMAT if uses.needs_project_roots or chains else FIRST_FORMAT,
         chains=chains,
-    )
+    ).with_rules(followed)
+
+
+def _read_followed_rules(files: Mapping[str, bytes]) -> Rules:
+    """Return the rules that the bundled project's file states. Raises ConfigError."""
+    return parse_project_rules(files.get(PROJECT, b""), PROJECT)
+
+
+def _check_rules(spec: str, workflow: Workflow, followed: Rules) -> None:
+    """Raise ReleaseError if the author's tests run the workflow by other rules than agents would."""
+    if workflow._rules is not followed:
+        raise ReleaseError(
+            Reason.BUNDLE_INCOMPLETE,
+            f"The workflow {quoted(spec)} follows the rules {workflow._rules:d} of the nearest {PROJECT}, but its "
+            f"bundle would follow the rules {followed:d}. State the same `rules` in the bundle's own {PROJECT} and in "
+            "the nearest one.",
+        )
 
 
 def _entry(workflow: Workflow, spec: str) -> WorkflowEntry:
@@ -213,8 +234,8 @@ def verify_source(
         digest: The expected digest.
         specs: The project's workflows, which are imported once unless `published` is given.
         config: Changes to the default selection of files.
-        published: The manifest from which to copy the declarations, so that none of the project's code runs. Files and
-            dependencies always come from the source.
+        published: The manifest from which to copy the declarations, so that none of the project's code runs. Files,
+            dependencies and the rules that the code follows always come from the source.
 
     Returns:
         The verdict.
@@ -235,6 +256,7 @@ def verify_source(
     declared = published
     for rules, (files, dependencies) in sources.items():
         declared = declared or load_declarations(folder, specs, files)
+        declared = declared.with_rules(_read_followed_rules(files))
         try:
             manifest = replace(
                 declared, dependencies=dependencies, format=min(declared.format, rules.max_format)

@@ -10,6 +10,7 @@ from typing import Literal
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.manifest import Dependency, Manifest
 from hourglass.releases.text import escaped
+from hourglass.workflow.rules import Rules
 
 MAX_PATCH_CHARS = 1_000_000
 MAX_COMPARISONS = 3_000_000
@@ -111,6 +112,7 @@ def diff_bundles(old: Bundle | None, new: Bundle, max_chars: int = MAX_PATCH_CHA
 
 def _entries(manifest: Manifest) -> dict[str, Sequence[str]]:
     return {
+        "rules": [] if manifest.rules is Rules.UNSTATED else [f"{manifest.rules:d}"],
         "host": manifest.hosts,
         "secret": manifest.secrets,
         "chain": [*map(str, manifest.chains)],

@@ -6,7 +6,7 @@ The constructors validate every field, so an instance is safe to print and to us
 import json
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -17,11 +17,15 @@ from hourglass.releases import limits
 from hourglass.releases.paths import check_path
 from hourglass.releases.text import quoted
 from hourglass.workflow.handler.declarations import is_chain_id, is_host, is_secret_name
+from hourglass.workflow.rules import LATEST_RULES, Rules
 
-FIRST_FORMAT, SECOND_FORMAT = 1, 2
+FIRST_FORMAT = 1
+SECOND_FORMAT = 2
 """The second format marks a bundle that earlier agents cannot run, and must therefore reject. It declares `chains`, or
 its code imports from the project folder or `src`, although the workflow's file is not directly below it.
 """
+THIRD_FORMAT = 3
+"""The format of a bundle that states its `rules`. Earlier agents would run it by their own."""
 MANIFEST_PATH = "hourglass-release.json"
 
 _SPEC = re.compile(r"[^:]+\.py(:[A-Za-z_][A-Za-z0-9_]{0,99})?")
@@ -98,10 +102,14 @@ class Manifest:
     format: int = FIRST_FORMAT
     chains: tuple[int, ...] = ()
     """The IDs of the chains that handlers may read through `ctx.chain.on`."""
+    rules: Rules = Rules.UNSTATED
+    """The rules by which agents run the code. Nothing else decides them, not even the bundled `hourglass.yaml`."""
 
     def __post_init__(self) -> None:
-        if type(self.format) is not int or not FIRST_FORMAT <= self.format <= SECOND_FORMAT:
+        if type(self.format) is not int or not FIRST_FORMAT <= self.format <= THIRD_FORMAT:
             raise _invalid(f"{quoted(self.format)} is not a valid format.")
+        if (self.format == THIRD_FORMAT) == (self.rules is Rules.UNSTATED):
+            raise _invalid(f"A bundle has format {THIRD_FORMAT} if, and only if, it states its rules.")
         for host in self.hosts:
             _check("host", host, is_host)
         for secret in self.secrets:
@@ -122,6 +130,11 @@ class Manifest:
         """The workflows' names."""
         return tuple(workflow.name for workflow in self.workflows)
 
+    def with_rules(self, rules: Rules) -> "Manifest":
+        """Return the manifest with these rules, and the format that they need."""
+        needed_format = min(self.format, SECOND_FORMAT) if rules is Rules.UNSTATED else THIRD_FORMAT
+        return replace(self, rules=rules, format=needed_format)
+
     def specs(self, folder: Path) -> tuple[str, ...]:
         """Return the workflow specs for a bundle that is unpacked in `folder`."""
         return tuple(str(folder / workflow.spec) for workflow in self.workflows)
@@ -134,6 +147,8 @@ class Manifest:
                 del entry["definition"]
         if not self.chains:
             del fields["chains"]  # so that earlier bundles keep their digests
+        if self.rules is Rules.UNSTATED:
+            del fields["rules"]
         return json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()
 
     @classmethod
@@ -148,11 +163,11 @@ class Manifest:
             )
         try:
             fields = json.loads(data.decode("ascii"))
-            if type(fields["format"]) is int and fields["format"] > SECOND_FORMAT:
+            if type(fields["format"]) is int and fields["format"] > THIRD_FORMAT:
                 raise ReleaseError(
                     Reason.BUNDLE_FORMAT_UNSUPPORTED,
                     f"The bundle has format {quoted(fields['format'])}, and this program reads formats up to "
-                    f"{SECOND_FORMAT}.",
+                    f"{THIRD_FORMAT}.",
                 )
             manifest = cls(
                 tuple(WorkflowEntry(**entry) for entry in fields["workflows"]),
@@ -164,12 +179,25 @@ class Manifest:
                 ),
                 format=fields["format"],
                 chains=tuple(fields.get("chains", ())),
+                rules=_decode_rules(fields.get("rules", Rules.UNSTATED)),
             )
         except (ValueError, TypeError, KeyError, RecursionError):
             raise _invalid("It is not a JSON object with the documented fields.") from None
         if manifest.encode() != data:
             raise _invalid("It has unknown fields, or is not canonical JSON.")
         return manifest
+
+
+def _decode_rules(stated: object) -> Rules:
+    """Raises ReleaseError for a later version's rules, and ValueError for any other unknown value."""
+    if type(stated) is int and stated > LATEST_RULES:
+        raise ReleaseError(
+            Reason.BUNDLE_FORMAT_UNSUPPORTED,
+            f"The bundle follows the rules {quoted(stated)}, and this program knows rules up to {LATEST_RULES:d}.",
+        )
+    if not isinstance(stated, int):
+        raise ValueError(stated)
+    return Rules(stated)
 
 
 def _check(label: str, value: object, is_valid: Callable[[str], object]) -> None:

@@ -21,7 +21,7 @@ from hourglass.releases.archive import entry_size
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES, MAX_PATH_DEPTH
 from hourglass.releases.lock_files import LOCK_FILES, REQUIREMENTS, Lock, parse_lock
-from hourglass.releases.manifest import FIRST_FORMAT, SECOND_FORMAT
+from hourglass.releases.manifest import FIRST_FORMAT, THIRD_FORMAT
 from hourglass.releases.paths import check_path
 from hourglass.releases.patterns import KEY_FILES, Patterns, key_in
 from hourglass.releases.text import quoted
@@ -95,7 +95,7 @@ class BuildRules:
 CURRENT_RULES = BuildRules(
     "0.7.0",
     LOCK_FILES,
-    SECOND_FORMAT,
+    THIRD_FORMAT,
     # An index's URL can contain a password.
     omitted_files=("/pylock.toml", "uv.toml", "pip.conf"),
     # No operator reads these sections, and a changed limit or a new feed must not need the operators' review and the

@@ -119,7 +119,7 @@ def build_mock_consumers(
     definition, ages_s = workflow.compile(), dict[Address, dict[int, int]]()
     for phase, compiled in zip(workflow.phases, definition.phases, strict=True):
         if phase.value_type in (CALL, CALLS) and (consumer := phase.settings.consumer):
-            age_s = default_result_age_s(compiled, phase.settings.calls_expire_s, payloads)
+            age_s = default_result_age_s(compiled, phase.settings.calls_expire_s, payloads, workflow._rules)
             ages_s.setdefault(consumer.account, {})[phase.index] = age_s
     for account, ages in ages_s.items():
         is_separate = bool(encode_phases(definition, list(ages)) & SEPARATE_NEEDS)

@@ -21,6 +21,7 @@ REGISTRIES = (_returned_addresses, requested_contracts, loaded_abis, loaded_decl
 STATEFUL_CACHES = (
     ("hourglass.chain.reverts.other_errors", "_project_contracts"),
     ("hourglass.chain.tables.copies", "_warn_once"),
+    ("hourglass.project.stated_rules", "find_rules_of"),
     ("hourglass.secrets.files", "read_secret_variable"),
     ("hourglass.settings.loading", "_print_once"),
 )

@@ -57,6 +57,7 @@ def show_bundle(bundle: Bundle, output: Format) -> None:
             "digest": f"0x{bundle.digest.hex()}",
             "size": f"{len(bundle.data):,} bytes",
             "workflows": ", ".join(manifest.names),
+            "rules": f"{manifest.rules:d}",
             "hosts": ", ".join(manifest.hosts) or "none",
             "secrets": ", ".join(manifest.secrets) or "none",
             **({"chains": ", ".join(map(str, manifest.chains))} if manifest.chains else {}),

@@ -89,6 +89,8 @@ async def validate(
     clocks, random numbers, and network or file access in phases that require identical results. Add `# hourglass:
     ignore` to a line to suppress its warning.
 
+    If the project does not state the latest `rules`, names the protections that it lacks, without a warning.
+
     For each phase with a reducer, prints the share of total stake that can shift the result, and warns if any amount of
     stake can.
 
@@ -97,7 +99,8 @@ async def validate(
 
     With a network, also checks the operator sets, which operators serve the workflow, whether the account may register
     it, and the costs. No transactions are sent. ✓ means OK, ! marks a likely mistake, and ✗ marks an error that would
-    be rejected. Exits with 1 if there is any ✗.
+    be rejected. Exits with 1 if there is any ✗, which includes a project's file or workflow that does not load. Exits
+    with 2 if the command line names no workflow that exists.
     """
     # Import lazily: only this command and `workflow register` need the code review modules.
     from hourglass.cli.workflow.review import as_json, print_review, review_workflow

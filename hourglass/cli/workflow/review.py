@@ -56,7 +56,7 @@ from hourglass.operations.review.project_review import PROJECT_RULE, review_proj
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
-from hourglass.project.contract_addresses import read_all_addresses
+from hourglass.project.contract_addresses import PROJECT, read_all_addresses
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring.stake_tolerance import (
@@ -72,6 +72,7 @@ from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.review.drawing.diagram import HASH_ONLY
+from hourglass.workflow.rules import LATEST_RULES, Rules, list_missing_protections
 from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
 
 
@@ -94,6 +95,8 @@ class WorkflowReview:
     """The cost of the time-based schedules that the workflow's code declares, if there are any."""
     funding: FundingReview | None = None
     """The spending from a balance, if the network charges gas at cost or is unknown."""
+    rules: Rules | None = None
+    """The rules that the workflow follows, or None if it did not load."""
 
     @property
     def currency(self) -> Currency | None:
@@ -151,7 +154,13 @@ async def review_workflow(
     }
     value_types = [phase.value_type for phase in workflow.phases]
     offline = WorkflowReview(
-        name, definition, findings, starts=starts, tolerances=tolerances, value_types=value_types
+        name,
+        definition,
+        findings,
+        starts=starts,
+        tolerances=tolerances,
+        value_types=value_types,
+        rules=workflow._rules,
     )
     if network is None:
         return _with_estimates(offline, spec, workflow, ASSUMED_TARIFF)
@@ -328,7 +337,12 @@ def as_json(report: WorkflowReview) -> dict[str, Any]:
         "costs": None if network_review is None else _costs_as_json(network_review.costs),
         "month": _month_as_json(report.month, has_fees=report.currency is not None),
         "forecast": None if report.funding is None else report.funding.as_json(),
+        "rules": None if report.rules is None else _rules_as_json(report.rules),
     }
+
+
+def _rules_as_json(rules: Rules) -> dict[str, Any]:
+    return {"version": int(rules), "latest": int(LATEST_RULES), "lacks": list_missing_protections(rules)}
 
 
 def _month_as_json(month: MonthlyCosts | None, has_fees: bool) -> dict[str, Any] | None:
@@ -463,11 +477,23 @@ def print_review(report: WorkflowReview) -> None:
             out.print("The following amounts assume the default fees of an AVS.", style="dim")
         for line in report.funding.lines():
             out.print(line)
+    if report.rules is not None:
+        _print_missing_protections(report.rules)
     errors, warnings = report.count("error"), report.count("warning")
     own = (each for each in report.findings if each.severity is Severity.WARNING and each.phase is not None)
     counts = Counter(replace(each, phase=None) for each in own).values()
     shared = "".join(f" One warning counts for {count} phases." for count in counts if count > 1)
     out.print(f"{format_count(errors, 'error')}, {format_count(warnings, 'warning')}.{shared}")
+
+
+def _print_missing_protections(rules: Rules) -> None:
+    """Name what later rules add. It is not a warning, because scripts count those, and the workflow may be right."""
+    if not (protections := list_missing_protections(rules)):
+        return
+    out.print(f"This workflow follows the rules {rules:d}, so it lacks these protections:")
+    for protection in protections:
+        out.print(f"- {protection}")
+    out.print(f"To adopt them, write `rules: {LATEST_RULES:d}` in {PROJECT}, and run your tests.")
 
 
 def _print_costs(costs: Costs) -> None:

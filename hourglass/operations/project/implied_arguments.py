@@ -115,7 +115,10 @@ class ImpliedArguments:
         phases, lifetimes = self._outline.definition.phases, self._outline.call_lifetimes
         payloads = None if is_open else self._outline.payloads
         return longest_age_s(
-            [default_result_age_s(phases[n], lifetimes.get(n), payloads) for n in self._indexes]
+            [
+                default_result_age_s(phases[n], lifetimes.get(n), payloads, self._outline.rules)
+                for n in self._indexes
+            ]
         )
 
     @cached_property

@@ -19,6 +19,7 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.rules import Rules
 
 WORKFLOW_FILE = re.compile(r"[^:]+\.py(:\w+)?")
 
@@ -39,6 +40,7 @@ class Outline:
     call_lifetimes: Mapping[int, int | None] = field(default_factory=dict)
     """Each phase's `calls_expire`, in seconds."""
     returned_signatures: frozenset[str] = frozenset()
+    rules: Rules = Rules.UNSTATED
 
     @classmethod
     def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
@@ -58,7 +60,16 @@ class Outline:
         calls = (call for phase in filter(returns_calls, workflow.phases) for call in returned_calls(phase))
         returned = frozenset(function.signature for call in calls for function in call.functions)
         triggers = count_triggers(workflow)
-        return cls(definition, workflow._payloads, deliveries, triggers, problems, lifetimes, returned)
+        return cls(
+            definition,
+            workflow._payloads,
+            deliveries,
+            triggers,
+            problems,
+            lifetimes,
+            returned,
+            workflow._rules,
+        )
 
 
 def count_triggers(workflow: Workflow) -> int:

@@ -23,6 +23,7 @@ from hourglass.project.contract_addresses import (
     read_all_addresses,
     requested_contracts,
 )
+from hourglass.project.stated_rules import parse_rules
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.project.workflow_files import find_module_file
 from hourglass.releases.config import ReleaseConfig
@@ -31,6 +32,7 @@ from hourglass.settings.secret_binding import SecretBinding
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.rules import Rules
 
 CONTRACT_KEY = "contract"
 """The key that names the Solidity contract. It is a keyword of Solidity, so no parameter has this name."""
@@ -91,6 +93,10 @@ def contract_name(spec: ContractSpec) -> str:
 class ProjectConfig(StrictModel):
     """The settings of a project."""
 
+    rules: Annotated[int, BeforeValidator(parse_rules)] = int(Rules.UNSTATED)
+    """The version of the rules that the project's code follows. `hourglass new` writes the latest. A bundle records it,
+    so a release keeps its meaning when operators upgrade. `hourglass workflow validate` names what later rules add.
+    """
     workflows: tuple[str, ...] = ("workflow.py",)
     """The workflows that `hourglass dev` serves, as FILE.py, FILE.py:NAME or MODULE:NAME, relative to the project
     folder. A module may also be in its `src` folder.

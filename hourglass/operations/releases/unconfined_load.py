@@ -15,7 +15,9 @@ def main() -> None:
     from hourglass.project.handler_sources import describe_load_error, track_source_hashes
     from hourglass.project.provided_modules import hide_other_modules
     from hourglass.project.workflow_files import load_for_handlers
+    from hourglass.workflow.rules import Rules, pin_rules
 
+    pin_rules(Rules(options["rules"]))
     sys.path[:] = [*standard_library, options["packages"], *options["libraries"]]
     if options["provided"] is not None:
         hide_other_modules(options["provided"])

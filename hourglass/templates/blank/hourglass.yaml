@@ -1,3 +1,4 @@
+rules: 2
 policies:
   Policy: {workflow: service-name, delay: 2d} # `delay` is the time in which the guardian can veto a new version
 

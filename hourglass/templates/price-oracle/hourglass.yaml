@@ -1,3 +1,4 @@
+rules: 2
 policies:
   Policy: {workflow: service-name, delay: 2d}
   MarketPolicy: {workflow: markets.py, delay: 2d}

@@ -1,3 +1,4 @@
+rules: 2
 policies:
   Policy: {delay: 2d} # the time in which the guardian can veto a new version
 

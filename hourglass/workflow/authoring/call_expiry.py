@@ -27,11 +27,14 @@ from hourglass.workflow.definition import (
 )
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.actions import CALL, CALLS, MAX_LIFETIME_S, MIN_LIFETIME_S, OWED, CallTerms
 
 CALL_DELIVERY_TIME_S = 300
 """The time in which a result's calls must be delivered on the source chain after their phase's timeout."""
+UNSTATED_RULES_DELIVERY_TIME_S = 1_800
+"""The same time in a project that states no rules, whose timers may rely on the default of release 0.8.0."""
 UNSTATED_EXPIRY_MESSAGE = (
     "It does not state how long its calls last. Two calls for one need can then both act, even an hour or a day later, "
     'and a later call is lost. Write `calls_expire="5m"` for a response such as a pause, or `calls_expire="never"` for '
@@ -129,8 +132,13 @@ def _is_dated(condition: Condition) -> bool:
     )
 
 
-def default_result_age_s(phase: PhaseDefinition, lifetime_s: int | None, payloads: Set[bytes] | None) -> int:
-    """Return the `maxResultAge` of a phase's forwarder, given its timers' payloads, or None if the payload varies."""
+def default_result_age_s(
+    phase: PhaseDefinition, lifetime_s: int | None, payloads: Set[bytes] | None, rules: Rules = Rules.CHECKED
+) -> int:
+    """Return the `maxResultAge` of a phase's forwarder, given its timers' payloads, or None if the payload varies.
+
+    The rules never move the age across MAX_LIFETIME_S, up to which a forwarder rejects a call whose need was served.
+    """
     if lifetime_s is not None:
         # The signed lifetime decides, so a release can change it.
         return 0 if lifetime_s == OWED else phase.timeout_s + MAX_LIFETIME_S
@@ -139,7 +147,13 @@ def default_result_age_s(phase: PhaseDefinition, lifetime_s: int | None, payload
     if not payloads or waits_for_condition(phase):
         # Beyond an hour, the forwarder takes no call for a decision that dates from its phase's start.
         return phase.timeout_s + MAX_LIFETIME_S
-    return phase.timeout_s + (FINALITY_S if phase.remote_consumers else CALL_DELIVERY_TIME_S)
+    if phase.remote_consumers:
+        return phase.timeout_s + FINALITY_S
+    age_s = phase.timeout_s + CALL_DELIVERY_TIME_S
+    if rules >= Rules.CHECKED:
+        return age_s
+    longer_s = phase.timeout_s + UNSTATED_RULES_DELIVERY_TIME_S
+    return min(longer_s, MAX_LIFETIME_S) if age_s <= MAX_LIFETIME_S else longer_s
 
 
 def warn_of_expiry(

@@ -39,6 +39,7 @@ from hourglass.workflow.phase_arguments import (
 from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.reducers.basic import Reducer
 from hourglass.workflow.reducers.fields import require_fit
+from hourglass.workflow.rules import Rules, current_rules
 from hourglass.workflow.streams.actions import calls_codec_of
 from hourglass.workflow.streams.decimals import scaled_annotation
 from hourglass.workflow.streams.keyed.observations import KEYED
@@ -63,6 +64,8 @@ class PhaseGraph(AutomaticStarts):
     required_stake: int | str = field(default=0, kw_only=True)
     _doubts: list[str] = field(default_factory=list, init=False, repr=False, compare=False)
     """The warnings about arguments that earlier releases accepted."""
+    _rules: Rules = field(default_factory=current_rules, init=False, repr=False, compare=False)
+    """The rules of the code that created the workflow."""
 
     def __post_init__(self) -> None:
         where = f"workflow {self.name!r}"

@@ -10,8 +10,10 @@ from typing import Any, ClassVar, SupportsIndex, cast
 from hourglass.workflow.encoding.abi import RawString, decode_leniently
 from hourglass.workflow.encoding.abi_declarations import Parameter
 from hourglass.workflow.encoding.addresses import AddressText
+from hourglass.workflow.encoding.builtin_types import PassesAsBuiltin
 from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, NegatesEquality
 from hourglass.workflow.encoding.contract_strings import ESCAPES, bytes_to_text, text_to_bytes
+from hourglass.workflow.encoding.slips import reject_slip
 from hourglass.workflow.encoding.unread import SCALARS
 
 
@@ -28,7 +30,8 @@ class NamedValues(NegatesEquality, tuple[Any, ...]):
 
     def __eq__(self, other: object) -> Any:
         if isinstance(other, SCALARS):
-            raise TypeError(f"a tuple never equals one value: {self._describe_choice()}")
+            reject_slip(f"a tuple never equals one value: {self._describe_choice()}")
+            return False
         if isinstance(other, dict):
             return all(self._names) and self._asdict() == other
         # web3.py returns several values as a list.
@@ -74,7 +77,9 @@ def named_type(base: type[NamedValues], names: tuple[str, ...]) -> Any:
         and not name.startswith("__")
         and name not in (*vars(NamedValues), *vars(base), "_fields", "_function")
     }
-    return type(NamedValues.__name__, (base,), {"__slots__": (), "_names": names, **getters})
+    # Earlier releases gave values without names as a plain tuple.
+    metaclass = type if any(names) else PassesAsBuiltin
+    return metaclass(NamedValues.__name__, (base,), {"__slots__": (), "_names": names, **getters})
 
 
 def name_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Any
 
 from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, HexText, number_in
+from hourglass.workflow.encoding.slips import FLAG_REMEDY, reject_slip
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, HasAddress, to_address
 
 ADDRESS_TEXT = re.compile(r"0[xX][0-9a-fA-F]{40}")
@@ -31,16 +32,20 @@ def address_bytes(value: object) -> bytes | None:
 
 
 def _as_number(value: object) -> int | None:
-    """Return the value of a word from the chain, of 0 or of "0x0". Raises TypeError for an ENS name."""
+    """Return the value of a word from the chain, of 0 or of "0x0". An ENS name and a bool are slips."""
     if isinstance(value, str) and ENS_NAME.fullmatch(value):
-        raise TypeError(
+        reject_slip(
             f"an address never equals the ENS name {value!r}, which is not resolved: write its address"
         )
+        return None
+    if isinstance(value, bool):
+        reject_slip(f"an address never equals {value}: {FLAG_REMEDY}")
+        return None
     if isinstance(value, ComparableBytes) and len(value) == WORD_BYTES:
         return int.from_bytes(value)
     if isinstance(value, HexText):
         return number_in(f"0x{value}")
-    return None if isinstance(value, bool) else number_in(value)
+    return number_in(value)
 
 
 def _by_value(compare: Callable[[Any, Any], bool]) -> Callable[[Any, object], bool]:

@@ -16,6 +16,7 @@ from hourglass.workflow.encoding.addresses import ComparesAsAddress, address_tex
 from hourglass.workflow.encoding.comparable_bytes import UndecodedBytes
 from hourglass.workflow.encoding.contract_abi import ContractAbi
 from hourglass.workflow.encoding.return_values import is_checker
+from hourglass.workflow.encoding.slips import reject_slip
 from hourglass.workflow.encoding.topics import parse_bytes
 from hourglass.workflow.encoding.unread import Unread, check_not_unread
 from hourglass.workflow.identifiers import Address, HasAddress
@@ -83,10 +84,12 @@ class Call(Unread):
     def __bool__(self) -> bool:
         if (function := self._unread_function()) is None:
             return True
+        if function.is_view:
+            self._reject()  # under all rules, as in every release
         # An action in Foundry's notation may have a return type for `simulate`, but rarely a bool.
         is_flag = is_read(function) and any(output.type == "bool" for output in function.outputs or ())
-        if function.is_view or is_flag or (is_checker(function) and function.name.startswith("check")):
-            self._reject()
+        if is_flag or (is_checker(function) and function.name.startswith("check")):
+            reject_slip(self._describe_unread())
         return True
 
     def __eq__(self, other: object) -> bool:
@@ -100,7 +103,7 @@ class Call(Unread):
         if self == other:
             return False
         if isinstance(other, Call) and self.function is not None and is_read(self.function.declaration):
-            self._reject()
+            reject_slip(self._describe_unread())
         return True
 
     def __hash__(self) -> int:

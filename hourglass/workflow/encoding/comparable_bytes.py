@@ -8,6 +8,8 @@ import re
 from dataclasses import fields, replace
 from typing import Any, TypeVar
 
+from hourglass.workflow.encoding.builtin_types import PassesAsBuiltin
+from hourglass.workflow.encoding.slips import FLAG_REMEDY, reject_slip
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, HasAddress
 
 HEX_DIGITS = re.compile(r"(?P<prefix>0[xX])?(?P<digits>[0-9a-fA-F]*)")
@@ -34,7 +36,7 @@ class NegatesEquality:
         return is_equal if is_equal is NotImplemented else not is_equal
 
 
-class HexText(NegatesEquality, str):
+class HexText(NegatesEquality, str, metaclass=PassesAsBuiltin):
     """The result of `hex()`. It equals the same digits with `0x`, which hexbytes before 1.0 and ethers include."""
 
     __slots__ = ()
@@ -63,7 +65,7 @@ class HexText(NegatesEquality, str):
         return super().startswith(prefix[2:].lower() if is_hex else prefix, *bounds)
 
 
-class ComparableBytes(NegatesEquality, bytes):
+class ComparableBytes(NegatesEquality, bytes, metaclass=PassesAsBuiltin):
     """Bytes that equal their hexadecimal text and their number. A word also equals the address that it holds."""
 
     __slots__ = ()
@@ -72,6 +74,11 @@ class ComparableBytes(NegatesEquality, bytes):
     def __eq__(self, other: object) -> Any:
         if isinstance(other, str):
             return self._equals_text(other)
+        if isinstance(other, bool):
+            reject_slip(
+                f"bytes from the chain are not a bool, so they cannot be compared with {other}: {FLAG_REMEDY}"
+            )
+            return self._equals_flag(other)
         if isinstance(other, int):
             return int.from_bytes(self, signed=other < 0) == other
         if isinstance(other, Address | HasAddress):
@@ -93,6 +100,10 @@ class ComparableBytes(NegatesEquality, bytes):
         """Return the bytes with ASCII letters in lowercase, which no longer have the original's hexadecimal text."""
         return _LowercaseBytes(super().lower())
 
+    def _equals_flag(self, flag: bool) -> bool:
+        # A handler may mark a failed or missing read with False, which a zero word must not match.
+        return flag and int.from_bytes(self) == 1
+
     def _equals_text(self, text: str) -> bool:
         written = HEX_DIGITS.fullmatch(text)
         if written and len(written["digits"]) == 2 * len(self):
@@ -100,11 +111,12 @@ class ComparableBytes(NegatesEquality, bytes):
         if written and (written["prefix"] or not text):
             return len(self) == WORD_BYTES and int.from_bytes(self) == number_in(text)
         # The text is not quoted, because the error is published and the text may be a secret.
-        raise TypeError(
+        reject_slip(
             'bytes from the chain never equal text, unless it is hexadecimal such as "0x12ab". For a `bytes32` name, '
             'compare with `text.encode().ljust(32, b"\\0")`. For a role or an indexed string, which are hashes, '
             "compare with `key_id(text)`"
         )
+        return False
 
 
 class _ChecksLength:
@@ -118,10 +130,11 @@ class _ChecksLength:
             and len(other) == len(self) >= len("0xa9059cbb")
             and number_in(other) is not None
         ):
-            raise TypeError(
+            reject_slip(
                 f"the slice counts the characters of the text, with `0x`, but that text has {len(other) // 2 - 1} "
                 'bytes: slice the bytes themselves, as in `data[:4] == "0xa9059cbb"`'
             )
+            return False
         return super().__eq__(other)
 
     def __hash__(self) -> int:
@@ -142,9 +155,10 @@ class _HexSuffix(HexText):
 
     def __eq__(self, other: object) -> Any:
         if self and isinstance(other, str) and str.__eq__(self, other.lower().removeprefix("0x")[2:]):
-            raise TypeError(
+            reject_slip(
                 "`.hex()` has no `0x`, so `[2:]` drops a byte: compare the bytes themselves with the text"
             )
+            return False
         return super().__eq__(other)
 
 
@@ -152,9 +166,29 @@ class _LowercaseBytes(ComparableBytes):
     __slots__ = ()
 
     def _equals_text(self, _text: str) -> bool:
-        raise TypeError(
+        reject_slip(
             "`.lower()` changes the bytes: remove it, because bytes equal their text in any letter case"
         )
+        return False
+
+
+class StorageWord(ComparableBytes):
+    """The content of a storage slot, or a part of it. It may hold a bool, and reading it raises no ContractError."""
+
+    __slots__ = ()
+
+    def __getitem__(self, key: Any) -> Any:
+        part = super().__getitem__(key)
+        if isinstance(key, slice):
+            return _StoragePrefix(part) if key.stop else StorageWord(part)
+        return part
+
+    def _equals_flag(self, flag: bool) -> bool:
+        return int.from_bytes(self) == flag
+
+
+class _StoragePrefix(_ChecksLength, StorageWord):
+    __slots__ = ()
 
 
 class UndecodedBytes(ComparableBytes):
@@ -175,9 +209,13 @@ class UndecodedBytes(ComparableBytes):
         return len(self) > 0
 
     def __eq__(self, other: object) -> Any:
-        if isinstance(other, int):
-            raise TypeError(f"the call returned undecoded bytes, which never equal {other!r}: {self.REMEDY}")
-        return super().__eq__(other)
+        if not isinstance(other, int):
+            return super().__eq__(other)
+        problem = f"the call returned undecoded bytes, which never equal {other!r}: {self.REMEDY}"
+        if len(self) == WORD_BYTES:
+            raise TypeError(problem)  # under all rules, as in every release
+        reject_slip(problem)
+        return False
 
 
 def with_comparable_bytes(record: Record, **changes: Any) -> Record:

@@ -2,6 +2,7 @@
 
 Python treats `(False, b"")` as true. `if result:` is therefore a slip, unless it tests for a failed read, as in
 `if result and result.upkeepNeeded:`. Only the rest of the handler tells the two apart, so it fails when it ends.
+That needs rules that reject slips, because a right handler may return before it looks at the flag.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,6 +14,7 @@ from typing import Any, ClassVar
 
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_values import NamedValues, decode_values, named_type
+from hourglass.workflow.encoding.slips import are_slips_checked
 
 CHECKER_TYPES = ("bool", "bytes")
 """The return types of Chainlink's `checkUpkeep` and Gelato's `checker`."""
@@ -42,7 +44,7 @@ class FlaggedValues(NamedValues):
     __hash__ = tuple.__hash__
 
     def __bool__(self) -> bool:
-        if super().__getitem__(0):
+        if super().__getitem__(0) or not are_slips_checked():
             return True
         if (uses := _uses.get()) is not None:
             uses.tested[self._function.signature] = self

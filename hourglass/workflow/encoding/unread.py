@@ -6,6 +6,7 @@ from numbers import Number
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from hourglass.workflow.encoding.abi_declarations import Declaration
+from hourglass.workflow.encoding.slips import reject_slip
 from hourglass.workflow.identifiers import HasAddress
 
 SCALARS = (Number, str, bytes, HasAddress, Enum)
@@ -38,12 +39,12 @@ class Unread:
         raise TypeError(self._describe_unread())
 
     def _check_comparison(self, other: object) -> None:
-        """Raise TypeError if `other` looks like a result. None and `[]` do not, because a handler may return them."""
+        """Reject a slip if `other` looks like a result. None and `[]` do not, because a handler may return them."""
         is_result = isinstance(other, SCALARS) or (
             isinstance(other, tuple | list | dict) and not all(isinstance(item, Unread) for item in other)
         )
         if is_result and self._unread_function() is not None:
-            self._reject()
+            reject_slip(self._describe_unread())
 
     if not TYPE_CHECKING:  # Type checkers go on reporting these uses.
         __lt__ = __le__ = __gt__ = __ge__ = __getitem__ = __contains__ = __int__ = __float__ = _reject

@@ -18,6 +18,7 @@ from hourglass.releases.archive import write_archive
 from hourglass.releases.bundle import digest_of, open_bundle, pack_bundle, unpack
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES, MAX_MANIFEST_BYTES
 from hourglass.releases.manifest import MANIFEST_PATH, Dependency, Manifest, WorkflowEntry
+from hourglass.workflow.rules import LATEST_RULES
 
 MANIFEST = Manifest(
     (WorkflowEntry("prices", "workflow.py:flow"),),
@@ -206,7 +207,21 @@ def test_workflow_outside_the_bundle_is_rejected() -> None:
 
 
 def test_newer_format_asks_for_an_upgrade() -> None:
-    assert rejection(archive(manifest=b'{"format":3}')).reason is Reason.BUNDLE_FORMAT_UNSUPPORTED
+    assert rejection(archive(manifest=b'{"format":4}')).reason is Reason.BUNDLE_FORMAT_UNSUPPORTED
+
+
+def test_newer_rules_ask_for_an_upgrade() -> None:
+    manifest = edited(format=3, rules=LATEST_RULES + 1)
+    assert rejection(archive(manifest=manifest)).reason is Reason.BUNDLE_FORMAT_UNSUPPORTED
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{"format": 3}, {"format": 2, "rules": 2}, {"rules": 1}]
+    + [{"format": 3, "rules": rules} for rules in (1, 0, -1, True, "2", 2.0, None, [2])],
+)
+def test_only_format_3_has_rules_and_they_have_one_spelling(changes) -> None:
+    assert rejection(archive(manifest=edited(**changes))).reason is Reason.MANIFEST_INVALID
 
 
 def mutated(rng: random.Random, data: bytes) -> bytes:

@@ -11,6 +11,7 @@ from hourglass.errors import DefinitionError, HandlerError
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.encoding.value_codecs import encode_by_runtime_type
 from hourglass.workflow.review.code_review.review import review_code
+from hourglass.workflow.rules import LATEST_RULES, Rules, pin_rules
 
 ADMIN, ROOT, ZERO = str(Address.parse("0x" + "a1" * 20)), "0x" + "ab" * 32, "0x" + "00" * 20
 FILE = "/author/workflow.py"
@@ -101,6 +102,13 @@ STATE = {
     "transactions": [Transaction(hash=bytes.fromhex(ROOT[2:]), data=bytes.fromhex("a9059cbb" + "00" * 64))],
 }
 LOG = "(await ctx.chain.events(vault, vault.Granted, since=1))[0]"
+
+
+@pytest.fixture(autouse=True)
+def latest_rules():
+    pin_rules(LATEST_RULES)
+    yield
+    pin_rules(None)
 
 
 def load(body):
@@ -202,6 +210,11 @@ async def test_a_method_of_another_library_raises_with_the_right_spelling(expres
         ("await read(vault.root()) != 'ADMIN_ROLE'", "key_id"),
         (f"{LOG}.args().name == 'ETH'", "key_id"),
         ("await read(vault.owner()) != 'admin.eth'", "write its address"),
+        ("await read(vault.root()) == False", "compare with 0 or 1"),
+        ("await ctx.chain.storage(V, 1) != True", "compare with 0 or 1"),
+        ("await read(vault.pending()) == False", "result is False"),
+        ("await read(vault.reserves()) != False", r"result\[0\]"),
+        ("await read(vault.checkUpkeep(b'')) == False", "upkeepNeeded, performData = "),
     ],
 )
 async def test_a_result_used_as_another_type_raises_with_the_right_spelling(expression, remedy):
@@ -246,7 +259,9 @@ async def test_a_result_used_as_another_type_raises_with_the_right_spelling(expr
         ("await read(vault.pending())", "'0x0'", "'none'"),
     ],
 )
-async def test_a_result_compares_by_value_with_every_spelling(value, same, other):
+@pytest.mark.parametrize("followed", Rules)
+async def test_a_result_compares_by_value_with_every_spelling(value, same, other, followed):
+    pin_rules(followed)
     found, equal, different = await evaluate(f"return {value}, {same}, {other}")
     assert [found == equal, equal == found, found in [different, equal], found != different] == [True] * 4
     assert [found != equal, equal != found, found == different, different == found] == [False] * 4

@@ -1,0 +1,56 @@
+"""The versions of the rules that an author's code can follow, and the version that applies to the running code.
+
+A safer default that could change a definition or a handler's result goes into a new version, so that an operator's
+upgrade never changes what a published release means. A released version never changes.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import IntEnum
+
+
+class Rules(IntEnum):
+    """A value of `rules` in a project's file and in a bundle's manifest."""
+
+    UNSTATED = 1
+    """Releases 0.8.0 and 0.9.0 built identical bundles, so these rules suit a handler that was right under either."""
+    CHECKED = 2
+
+
+LATEST_RULES = max(Rules)
+ADDED_BY: dict[Rules, tuple[str, ...]] = {
+    Rules.CHECKED: (
+        "A comparison that cannot hold as written raises an error, instead of certifying the wrong branch.",
+        "With a new forwarder, a timer's call expires 5 minutes after its phase's timeout, instead of 30.",
+    ),
+}
+"""What each version adds to the one before it, in sentences for authors."""
+
+
+@dataclass(slots=True)
+class _Choice:
+    pinned: Rules | None = None
+    find: Callable[[], Rules] = lambda: Rules.UNSTATED
+
+
+_choice = _Choice()
+
+
+def current_rules() -> Rules:
+    """Return the rules of the author's code that is running."""
+    return _choice.pinned or _choice.find()
+
+
+def find_rules_with(find: Callable[[], Rules]) -> None:
+    """Set the function that finds the rules of a project's code. This package cannot read a project's files."""
+    _choice.find = find
+
+
+def pin_rules(rules: Rules | None) -> None:
+    """Apply a release's rules to all code in this process, whatever any file states. None undoes that."""
+    _choice.pinned = rules
+
+
+def list_missing_protections(rules: Rules) -> list[str]:
+    """Return what the latest rules add to these."""
+    return [addition for version, additions in ADDED_BY.items() if version > rules for addition in additions]
