@@ -4,7 +4,7 @@ import re
 import shutil
 from pathlib import Path
 
-from hourglass.operations.project.solidity import editable_source, install_library, lacks_library
+from hourglass.operations.project.solidity import editable_source, install_library
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
@@ -67,7 +67,7 @@ def write_project(folder: Path, template: str) -> None:
 
 
 def _add_contracts(folder: Path) -> None:
-    """Copy the sources and Foundry artifacts of the project's contracts, and the Solidity library if they need it."""
+    """Install the Solidity library, and copy the sources and Foundry artifacts of the project's contracts."""
     # Import lazily, so that `hourglass demo` can start its network before pydantic is loaded.
     from hourglass.operations.project.settings import contract_name, is_forwarder, load_project
 
@@ -87,5 +87,5 @@ def _add_contracts(folder: Path) -> None:
         ):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, "utf-8")
-    if lacks_library(folder):
-        install_library(folder)
+    # An author's first own contract imports the library, also if the template's contracts do not.
+    install_library(folder)
