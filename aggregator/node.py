@@ -238,7 +238,13 @@ def _build_node(
     )
     jobs: list[Job] = [
         phases,
-        TimeoutWork(turns=turns, stopping=stopping, phases=phases, send=order.send_urgent),
+        TimeoutWork(
+            turns=turns,
+            stopping=stopping,
+            phases=phases,
+            send=order.send_urgent,
+            creator_of=source.creator_if_initiator,
+        ),
     ]
     sessions = {ContractKind.PHASE: phases}
     mailbox = None if config.tasks is None else contracts.mailbox

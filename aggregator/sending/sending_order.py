@@ -1,4 +1,4 @@
-"""Prioritizes an account's transactions: certificates first, then deliveries, then unsponsored work."""
+"""Prioritizes an account's transactions: certificates first, then deliveries and timeouts, then unsponsored work."""
 
 import asyncio
 from collections import Counter
@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt
 from hourglass.chain.transactions.pricing import TransactionCause
 
 MAX_YIELD_S = 10.0
@@ -26,10 +26,12 @@ class Priority(IntEnum):
     """Transaction priority. Lower values are sent first."""
 
     CERTIFICATES = 0
-    """Certificates and all other calls that phases need to make progress."""
+    """Certificates and the other calls that open phases need to make progress."""
     DELIVERIES = 1
     """Deliveries to consumer contracts, and scheduled starts."""
-    STRANGERS = 2
+    TIMEOUTS = 2
+    """Missed deadlines. They can be reported at any time, whereas a result that waits can miss its own."""
+    STRANGERS = 3
     """All calls for unsponsored executions that paid no fee."""
 
 
@@ -54,9 +56,10 @@ class SendingOrder:
     async def send_urgent(self, call: Call) -> Receipt:
         """Send a call that a phase needs in order to make progress. Raises ChainError.
 
-        The call gets the highest priority, unless its execution is unsponsored and paid no fee.
+        The call gets the highest priority, unless it is a timeout, or its execution is unsponsored and paid no fee.
         """
-        return await self._send(call, Priority.CERTIFICATES)
+        is_timeout = isinstance(call, CheckPhaseTimeout)
+        return await self._send(call, Priority.TIMEOUTS if is_timeout else Priority.CERTIFICATES)
 
     async def send_deferred(self, call: Call) -> Receipt:
         """Send a delivery or a scheduled start. The call first waits for pending certificate submissions. Raises

@@ -3,7 +3,7 @@
 The contract needs this call before it can retry the phase, start a fallback phase, or fail the execution.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from aggregator.leader_rotation import TIMEOUT_RETRY_POLICY, RetryState
@@ -13,6 +13,14 @@ from aggregator.work.phases import OpenAttempt, PhaseWork
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+MAX_PENDING_TIMEOUTS = 128
+"""An account's transactions are mined in order, so each pending timeout can delay a later result."""
+MAX_PENDING_UNDER_OVERLOAD = 4
+"""The same limit for each creator while phases wait for admission. The excess of an overload ends in timeouts, which
+would otherwise take the capacity from the work that can still succeed.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -32,9 +40,13 @@ class MissedDeadline:
 class TimeoutWork(Work[MissedDeadline]):
     """The job that times out expired phase attempts. TaskMailbox tasks expire without a transaction."""
 
+    max_concurrency = MAX_PENDING_TIMEOUTS
+
     name: str = "timeouts"
     phases: PhaseWork
     send: SendCall
+    creator_of: Callable[[ExecutionId], Address | None] = lambda _: None
+    """Returns the workflow's creator if it started the execution itself, without a request."""
     missed: dict[OpenAttempt, MissedDeadline] = field(default_factory=dict)
 
     def on_block(self, head: HeadAdvanced) -> None:
@@ -52,6 +64,14 @@ class TimeoutWork(Work[MissedDeadline]):
     def pending_items(self) -> Iterable[MissedDeadline]:
         """Return the attempts that are still open after their deadline."""
         return self.missed.values()
+
+    def fairness_group(self, expired: MissedDeadline) -> Address | None:
+        """Return the creator, so that one creator's backlog delays no other's next attempt."""
+        return self.creator_of(expired.started.execution_id)
+
+    def group_concurrency_limit(self, expired: MissedDeadline) -> float:
+        """Return the number of pending timeouts that one creator may have."""
+        return MAX_PENDING_UNDER_OVERLOAD if self.turns.pace.load.admission.waiting else MAX_PENDING_TIMEOUTS
 
     def earliest_start_time(self, expired: MissedDeadline) -> float:
         """Return the time at which this node's turn starts. Aggregators take turns in the same order as for the phase

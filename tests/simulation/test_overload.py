@@ -182,7 +182,7 @@ def test_a_burst_of_phases_costs_neither_the_capacity_nor_another_creator(load, 
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("load", [2, 5])
+@pytest.mark.parametrize("load", [2, 5, 10])
 def test_a_standing_queue_of_phases_does_not_serve_only_expiring_ones(load):
     async def scenario():
         network = LoadedNetwork([[phase("load")]], block_s=4)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from aggregator.sending.sending_order import MAX_UNSPONSORED_IN_FLIGHT, MAX_YIELD_S, SendingOrder
-from hourglass.chain.calls import Call, CallContract, Receipt
+from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout, Receipt
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
@@ -107,3 +107,26 @@ def test_waiting_calls_are_sent_in_arrival_order() -> None:
         return done
 
     assert run_simulated(main, 1) == [b"certificate", b"0", b"1", b"2", b"3", b"4"]
+
+
+def test_a_timeout_waits_for_results_and_deliveries_but_not_for_ever() -> None:
+    async def main(mining_s: float) -> list[tuple[str, float]]:
+        sent = []
+
+        async def send(call: Call, _cause: TransactionCause) -> Receipt:
+            sent.append((type(call).__name__, round(asyncio.get_running_loop().time())))
+            await asyncio.sleep(mining_s)
+            return Receipt(TX, BlockNumber(0), True, 1, 1, ())
+
+        order = SendingOrder(send)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(order.send_deferred(CallContract(FEED, b"delivery")))
+            await asyncio.sleep(0.01)
+            group.create_task(order.send_urgent(CheckPhaseTimeout(bytes(32), 0)))
+            await asyncio.sleep(2)
+            group.create_task(order.send_urgent(CallContract(FEED, b"certificate")))
+        return sent
+
+    results = [("CallContract", 0), ("CallContract", 2)]
+    assert run_simulated(lambda: main(3), 1) == [*results, ("CheckPhaseTimeout", 5)]
+    assert run_simulated(lambda: main(100), 1) == [*results, ("CheckPhaseTimeout", MAX_YIELD_S)]

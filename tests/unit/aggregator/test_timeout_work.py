@@ -1,14 +1,17 @@
 """Missed deadlines are told to the contract, by one aggregator after the other."""
 
 import asyncio
+from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
+import pytest
 from support import samples
 
 from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
 from aggregator.sources.port import OpenWork
 from aggregator.work.phases import OpenAttempt, PhaseWork
-from aggregator.work.timeouts import TimeoutWork
+from aggregator.work.timeouts import MAX_PENDING_TIMEOUTS, MAX_PENDING_UNDER_OVERLOAD, TimeoutWork
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.port import Block
@@ -66,3 +69,33 @@ def test_the_deadline_itself_still_counts() -> None:
 
 def test_repeated_reverts_back_off() -> None:
     assert 5 < len(told(FIRST, 1, 3_600.0, reverts=True)) < 12
+
+
+@pytest.mark.parametrize(
+    ("waiting", "most"), [(0, MAX_PENDING_TIMEOUTS // 2), (1, MAX_PENDING_UNDER_OVERLOAD)]
+)
+def test_a_backlog_of_timeouts_leaves_room_for_results_and_for_another_creator(waiting, most) -> None:
+    executions = [number.to_bytes(32) for number in range(1_000)]
+    sent = []
+
+    async def send(call: Call) -> Receipt:
+        sent.append(call.execution_id)
+        await asyncio.Event().wait()
+
+    async def main() -> None:
+        turns = LeaderRotation(FIRST, TimingConfig(block_s=BLOCK_S), (FIRST,))
+        turns.pace.load.admission.waiting = waiting
+        works = (OpenWork(SLOT, replace(samples.STARTED, execution_id=key)) for key in executions)
+        attempts = {work.started: OpenAttempt(work, RetryState(0.0, SESSION_RETRY_POLICY)) for work in works}
+        phases = PhaseWork(turns=turns, source=None, edges=None, attempts=attempts)
+        work = TimeoutWork(
+            turns=turns, phases=phases, send=send, creator_of=lambda key: key == executions[-1]
+        )
+        now = ChainTime(samples.DEADLINE + 1)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(BLOCK_S), asyncio.TaskGroup() as group:
+                group.create_task(work.run(group))
+                work.on_block(HeadAdvanced(Block(BlockNumber(1), b"", b"", now), now, BLOCK_S))
+
+    run_simulated(main, 1)
+    assert (executions[-1] in sent, len(sent) - 1) == (True, most)
