@@ -15,6 +15,7 @@ from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from math import ceil, log2
 from typing import TypeVar
 
 import structlog
@@ -101,7 +102,7 @@ class OperatorLoad:
     unanswered: set[int] = field(default_factory=set)
     """IDs of the sessions that have sent a request and received no response yet."""
     quorum_latencies_s: deque[float] = field(default_factory=lambda: deque(maxlen=QUORUM_LATENCY_WINDOW))
-    """Time from request to quorum in the most recent phases."""
+    """Time from request to quorum in the most recent phases, without any wait for confirmations."""
     open_ticks: OpenTicks = field(default_factory=OpenTicks)
     admission: Admission = field(default_factory=Admission)
 
@@ -109,7 +110,12 @@ class OperatorLoad:
     def min_retry_interval_s(self) -> float:
         """The minimum seconds before a request is repeated, given how busy the operators currently are."""
         quickest_s = min(self.quorum_latencies_s, default=0.0)
-        return max(2 * quickest_s, len(self.unanswered) / MAX_REQUEST_RETRIES_PER_S)
+        return max(2 * quickest_s, self.min_probe_interval_s)
+
+    @property
+    def min_probe_interval_s(self) -> float:
+        """The same for a request that the operators have answered without beginning their work."""
+        return len(self.unanswered) / MAX_REQUEST_RETRIES_PER_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,10 +186,16 @@ class RetryPolicy:
 DELIVERY_RETRY_POLICY = RetryPolicy(
     initial_backoff_s=15.0, max_backoff_s=3_600.0, event_timeout_s=60.0, max_attempts=32, max_paid_attempts=3
 )
-"""The retry policy for deliveries. Retries continue for about a day, so that a failing consumer contract can recover.
+"""The retry policy for deliveries. Retries continue for about a day, so that a failing consumer can recover."""
 
-The `redeliver_s` setting overrides `initial_backoff_s`.
-"""
+
+def delivery_retry_policy(redeliver_s: float) -> RetryPolicy:
+    """Return the policy for the setting. A shorter first delay gets more attempts, so that retries last as long."""
+    usual = DELIVERY_RETRY_POLICY
+    doublings = max(0, ceil(log2(usual.initial_backoff_s / redeliver_s)))
+    return replace(usual, initial_backoff_s=redeliver_s, max_attempts=usual.max_attempts + doublings)
+
+
 MAX_UNSPONSORED_REVERTS = 2
 """Maximum number of reverted deliveries of unsponsored results per consumer contract.
 

@@ -1836,6 +1836,13 @@ CANNOT_SPECULATE_REASONS = frozenset({Reason.NOT_AHEAD, Reason.TABLE_UNAVAILABLE
 """Reasons with which operators refuse to sign a phase speculatively. Agents of earlier releases look the phase up
 on-chain, where it has no operator table or attempt yet.
 """
+WAITING_REASONS = frozenset(
+    {Reason.CONDITION_UNMET, Reason.ENDPOINT_LAGS, Reason.PHASE_NOT_OPEN, Reason.RELEASE_STARTING}
+)
+"""Reasons with which a healthy operator refuses a request that came too early. It does no work until it is asked again.
+
+PHASE_NOT_OPEN is the answer of an operator that waits for confirmations.
+"""
 
 
 def is_more_informative(later: Reason | None, earlier: Reason | None) -> bool:

@@ -88,6 +88,7 @@ class ResponseCollector(SlotResponses):
         return effects if self.is_recall else effects + self._proposer.propose(self, now, clock, series)
 
     def _request_responses(self, now: float) -> Effects:
+        self.record_request()
         is_backing_off = now < self._asked_all_at + GIVEN_UP_BACKOFF * self.pace.solicit_s
         excused = self.given_up_operators if is_backing_off else set()
         if not excused:

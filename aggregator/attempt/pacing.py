@@ -93,6 +93,10 @@ class SlotTimers:
     sent_at: float = float("-inf")
     repeated_at: float | None = None
     """Time of the second request, or None before it."""
+    working_since: float = float("-inf")
+    """Time of the first request from which a quorum may have been working. Minus infinity before any request."""
+    _unloaded_request_at: float = float("inf")
+    """The time at which the next request would be due if no other work kept the operators busy."""
     _grace_started_at: dict[GracePeriod, float] = field(default_factory=dict)
     _key_wait_ends_at: float = float("inf")
     _has_requested_cost: bool = False
@@ -163,7 +167,11 @@ class SlotTimers:
             self.sent_at = now
             self._first_request_at, self._last_request_at = min(self._first_request_at, now), now
             self._requested_at = now if self._requested_at is None else self._requested_at
-            self.next_request_at = now + self._request_interval_s(now)
+            self.working_since = max(self.working_since, self._first_request_at)
+            self.next_request_at = now + self._request_interval_s(now, self.pace.load.min_retry_interval_s)
+            self._unloaded_request_at = now + self._request_interval_s(
+                now, self.pace.load.min_probe_interval_s
+            )
             self._result_backoff = min(2 * self._result_backoff, MAX_BACKOFF_MULTIPLIER)
             self._condition_backoff *= 2
         self.wake_at = min(self.wake_at, self.next_request_at)
@@ -187,6 +195,16 @@ class SlotTimers:
         """
         if self._requested_at is not None:
             self._response_latency_s, self._requested_at = now - self._requested_at, None
+
+    def record_wait(self) -> None:
+        """Record that the operators had not begun before the latest request, for example for lack of confirmations.
+
+        That wait says nothing about their load. And they begin only when they are asked, so the next request must not
+        wait for as long as other phases have taken.
+        """
+        self.working_since = self.sent_at
+        self.next_request_at = min(self.next_request_at, self._unloaded_request_at)
+        self.wake_at = min(self.wake_at, self.next_request_at)
 
     def request_now(self, now: float) -> None:
         """Make the next request due immediately, and reset the backoff for polling the phase's condition.
@@ -247,8 +265,8 @@ class SlotTimers:
             queue_s, MAX_TICK_QUEUE_SHARE * self.length_s, MAX_BACKOFF_MULTIPLIER * self.pace.solicit_s
         )
 
-    def _request_interval_s(self, now: float) -> float:
-        """The interval until the next request.
+    def _request_interval_s(self, now: float, loaded_s: float) -> float:
+        """The interval until the next request, of which the operators' load asks for at least `loaded_s`.
 
         A condition that may take days is polled less often. The interval also grows with response latency, because
         repeating requests to overloaded operators would slow them further.
@@ -261,7 +279,7 @@ class SlotTimers:
             usual_s = first_s * (self._result_backoff if self.for_results else 1)
             if now - self._first_request_at < START_BLOCKS * self.pace.block_s:
                 usual_s = min(usual_s, max(first_s, self.pace.block_s / START_REQUESTS_PER_BLOCK))
-        busy_s = max(2 * self._response_latency_s, self.pace.load.min_retry_interval_s)
+        busy_s = max(2 * self._response_latency_s, loaded_s)
         if self.terms.phase.is_stream:
             # The resend must still come within the tick's window.
             busy_s = min(

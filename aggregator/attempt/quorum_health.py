@@ -6,21 +6,13 @@ A condition can be polled for days, so only each operator's latest response coun
 from aggregator.attempt.responses import AgreementMode
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import ResponseKind, ResponseTimes
-from hourglass.reasons import Reason
+from hourglass.reasons import WAITING_REASONS, Reason
 from hourglass.workflow.identifiers import Address
 
 MAX_SILENCE_S = 60
 """Seconds without a response after which an operator counts as absent. This is four polls of a condition."""
 WAITING_CODES = frozenset(
-    reason.code
-    for reason in (
-        Reason.CONDITION_UNMET,
-        Reason.ENDPOINT_LAGS,
-        Reason.NOT_AHEAD,
-        Reason.PHASE_NOT_OPEN,  # The operator waits for confirmations.
-        Reason.RELEASE_STARTING,
-        Reason.STILL_WORKING,
-    )
+    reason.code for reason in (*WAITING_REASONS, Reason.NOT_AHEAD, Reason.STILL_WORKING)
 )
 """The refusals of an operator that can be expected to sign later."""
 

@@ -19,7 +19,13 @@ from hourglass.certificate.observations import SignedWith, authenticate_observat
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import Tally, TallyOutcome, quorum_reached
 from hourglass.errors import PointError
-from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informative, reason_by_code
+from hourglass.reasons import (
+    CANNOT_SPECULATE_REASONS,
+    WAITING_REASONS,
+    Reason,
+    is_more_informative,
+    reason_by_code,
+)
 from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD, round_leader
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
@@ -41,6 +47,8 @@ MAX_ACCUSATIONS = 4
 
 Each check is expensive, and anyone can cause a check by sending messages in an operator's name.
 """
+LASTING_REFUSALS = WAITING_REASONS | {Reason.NOT_AHEAD, Reason.PERMANENT_ERROR}
+"""The refusals that hold until the operator says otherwise. An agent that waits for confirmations says so only once."""
 
 SignedContent = tuple[Slot, OperatorSetId, InputsHash, ReferenceTimestamp, bytes]
 """The data that an operator signs: a result, and the other values that are hashed with the result."""
@@ -88,6 +96,8 @@ class SlotResponses:
     """The slot and the result behind each digest in the tally."""
     is_full_proposal_needed: bool = False
     """True once an operator has requested the full proposal, or has observed with an agent that reads no other."""
+    _refusals: dict[Address, Reason | None] = field(default_factory=dict)
+    """The reason of each operator whose last response was a refusal, or None if it has been asked again since."""
     _with_set_key: set[Address] = field(default_factory=set)
     """The operators whose observations are signed with their keys for the operator set."""
     _outdated: set[Address] = field(default_factory=set)
@@ -293,9 +303,31 @@ class SlotResponses:
         if self.terms.is_speculative and refusal_reason in CANNOT_SPECULATE_REASONS:
             refusal_reason = Reason.NOT_AHEAD
         previous_reason = self.rejections.get(message.operator)
-        if previous_reason is not None and not is_more_informative(refusal_reason, previous_reason):
-            return ()
-        return self.reject(message.operator, reason or refusal_reason, message.detail)
+        effects: Effects = ()
+        if previous_reason is None or is_more_informative(refusal_reason, previous_reason):
+            effects = self.reject(message.operator, reason or refusal_reason, message.detail)
+        if reason is None:
+            self._refusals[message.operator] = refusal_reason
+            if refusal_reason in WAITING_REASONS and self._is_quorum_waiting():
+                self.timers.record_wait()
+        return effects
+
+    def _is_quorum_waiting(self) -> bool:
+        """Return True if a quorum needs operators that were asked too early, and have not responded since."""
+        table = self.terms.table
+        waiting = {
+            operator for operator in self.rejections if self._refusals.get(operator) in WAITING_REASONS
+        }
+        return bool(waiting) and not self.is_quorum(table.weight_of(table.members - waiting))
+
+    def record_request(self) -> None:
+        """Record that the operators are asked again, so that their earlier refusals may no longer hold."""
+        self._refusals = {
+            operator: reason if reason in LASTING_REFUSALS else None
+            for operator, reason in self._refusals.items()
+        }
+        if self._is_quorum_waiting():
+            self.timers.record_wait()
 
     def _find_context_mismatch(
         self, slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash
@@ -340,6 +372,7 @@ class SlotResponses:
         """Record why the operator's response does not count, and return the effect that reports it."""
         if reason is not Reason.DUPLICATE and self.terms.table.index_of(operator) is not None:
             self.rejections[operator] = reason
+            self._refusals.pop(operator, None)
         return (RecordProblem(operator, reason, detail),)
 
     def report_non_responders(self) -> Effects:
@@ -363,11 +396,14 @@ class SlotResponses:
         return Reason.CONFLICTING if operator in self.double_signers else self.rejections.get(operator)
 
     def pending_operators(self) -> set[Address]:
-        """Return the operators that have neither signed nor refused."""
-        refusing = {
-            operator for operator, reason in self.rejections.items() if reason is not Reason.STILL_WORKING
-        }
+        """Return the operators that have not signed, but still may."""
+        refusing = {operator for operator in self.rejections if not self._may_answer_otherwise(operator)}
         return set(self.terms.table.members - self.tally.counted_signers - refusing)
+
+    def _may_answer_otherwise(self, operator: Address) -> bool:
+        if operator not in self._refusals:
+            return False  # It sent an invalid response.
+        return self._refusals[operator] in (None, Reason.STILL_WORKING, *WAITING_REASONS)
 
     @property
     def given_up_operators(self) -> set[Address]:

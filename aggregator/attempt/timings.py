@@ -1,7 +1,7 @@
 """Records when a phase attempt reached each step and when each operator responded.
 
 Agents resend the same response to every repeated request, so the timeline keeps only its first arrival. The timings are
-for monitoring and load estimates, and are not persisted.
+for monitoring, and are not persisted.
 """
 
 from collections.abc import Mapping
@@ -77,12 +77,6 @@ class StepTimes:
         self.at.setdefault(step, now)
         if step is Step.FIRST_ATTESTATION:
             self.at[Step.LAST_ATTESTATION] = now
-
-    @property
-    def quorum_latency_s(self) -> tuple[float, ...]:
-        """The time from the first request to quorum as a 1-tuple, or an empty tuple if either is missing."""
-        at = self.at
-        return (at[Step.QUORUM] - at[Step.ASKED],) if Step.QUORUM in at and Step.ASKED in at else ()
 
     def seconds_per_step(self) -> dict[str, float]:
         """Return the seconds from the session's opening to each step that it reached."""

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Protocol
@@ -35,7 +35,7 @@ from aggregator.extensions.delivery.metrics import (
     feed_metric_families,
     remote_delivery_metric_families,
 )
-from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, WorkState
+from aggregator.leader_rotation import WorkState, delivery_retry_policy
 from aggregator.responses import ResponseHandler
 from aggregator.sending.sending_order import SendingOrder
 from aggregator.sending.sponsorship import SponsorshipResolver, read_bool_with_timeout
@@ -247,7 +247,7 @@ def _build_local_job(core: NodeCore, deliveries: Deliveries) -> DeliveryWork:
         stopping=core.stopping,
         deliveries=deliveries,
         send=core.order.send_deferred,
-        waits=replace(DELIVERY_RETRY_POLICY, initial_backoff_s=core.turns.pace.redeliver_s),
+        waits=delivery_retry_policy(core.turns.pace.redeliver_s),
         delivered=core.phases.on_result_delivered,
         request_rescan=core.missed_events.emit,
         is_stream=core.source.is_stream,

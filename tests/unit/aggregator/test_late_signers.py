@@ -36,7 +36,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.errors import ChainError
-from hourglass.reasons import Reason
+from hourglass.reasons import WAITING_REASONS, Reason
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
@@ -109,6 +109,22 @@ def test_quorum_does_not_wait_for_operators_that_declined_to_sign() -> None:
     assert not any(attest(made, number) for number in (0, 1))
     (wish,) = attest(made, 2)
     assert len(wish.signatures) == 3
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_asked_again", "is_awaited"),
+    [(reason, is_asked, True) for reason in sorted(WAITING_REASONS, key=str) for is_asked in (False, True)]
+    + [(reason, True, True) for reason in (Reason.CHAIN_UNREACHABLE, Reason.BUSY, Reason.HANDLER_FAILED)]
+    + [(Reason.CHAIN_UNREACHABLE, False, False), (Reason.PERMANENT_ERROR, True, False)],
+)
+def test_a_refusal_of_an_earlier_request_does_not_end_the_grace(reason, is_asked_again, is_awaited) -> None:
+    made = session()
+    if not is_asked_again:
+        made.receive(TimerFired(), LATER)
+    made.receive(RefusalReceived(samples.refusal(4, reason.code)), 0.1 if is_asked_again else LATER)
+    made.receive(TimerFired(), LATER)
+    certified = [attest(made, number) for number in (0, 1, 2, 3)]
+    assert any(certified) != is_awaited
 
 
 def test_a_short_phase_spends_a_twentieth_of_its_time_at_the_most() -> None:

@@ -553,7 +553,7 @@ def retry_policy_for(result: bytes, usual: RetryPolicy) -> RetryPolicy:
         return replace(usual, max_attempts=float("inf"))
     terms, _ = split_terms(result)
     lifetime_s = UNSTATED_LIFETIME_S if terms is None else min(terms.lifetime_s, MAX_LIFETIME_S)
-    steady = int(lifetime_s // DELIVERY_RETRY_POLICY.initial_backoff_s)
+    steady = int(lifetime_s // usual.initial_backoff_s)
     return replace(usual, steady_attempts=steady, max_attempts=usual.max_attempts + steady)
 
 

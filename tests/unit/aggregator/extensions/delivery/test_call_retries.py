@@ -8,7 +8,7 @@ import pytest
 
 from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery, queue_owed, retry_policy_for
-from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, RetryState, WorkState
+from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, RetryState, WorkState, delivery_retry_policy
 from hourglass import Call
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.workflow.streams.actions import OWED, CallTerms, encode_calls
@@ -16,8 +16,8 @@ from hourglass.workflow.streams.actions import OWED, CallTerms, encode_calls
 CALLS = encode_calls(Call(b"\x07" * 20, b"work"))
 
 
-def retry_times(result, until_s):
-    progress, times = RetryState(0, retry_policy_for(result, DELIVERY_RETRY_POLICY)), [0]
+def retry_times(result, until_s, redeliver_s=15):
+    progress, times = RetryState(0, retry_policy_for(result, delivery_retry_policy(redeliver_s))), [0]
     while times[-1] < until_s and progress.state is not WorkState.GIVEN_UP:
         progress.record_rejection(times[-1], "paused")
         times.append(progress.next_try)
@@ -28,10 +28,16 @@ def retry_times(result, until_s):
     ("result", "lifetime_s"),
     [(CALLS, 600), (CallTerms(300).encode() + CALLS, 300), (CallTerms(3_600).encode() + CALLS, 3_600)],
 )
-def test_a_decision_is_retried_at_a_steady_pace_until_it_expires(result, lifetime_s):
-    times = retry_times(result, lifetime_s)
+@pytest.mark.parametrize("redeliver_s", [2, 5, 15, 60])
+def test_a_decision_is_retried_at_a_steady_pace_until_it_expires(result, lifetime_s, redeliver_s):
+    times = retry_times(result, lifetime_s, redeliver_s)
     assert times[-1] == lifetime_s
-    assert {later - earlier for earlier, later in pairwise(times)} == {15}
+    assert {later - earlier for earlier, later in pairwise(times)} == {redeliver_s}
+
+
+@pytest.mark.parametrize("redeliver_s", [0.1, 2, 5, 15, 60])
+def test_a_result_is_retried_for_about_a_day_whatever_the_first_delay(redeliver_s):
+    assert 86_400 <= retry_times(bytes(32), 10**7, redeliver_s)[-1] < 10**5
 
 
 def test_calls_without_terms_are_still_retried_for_a_day_and_owed_calls_for_ever():
