@@ -65,6 +65,10 @@ class NodeCore:
     """A signal that makes the node reread the chain's history. Emit it when an RPC endpoint has omitted events."""
     stopping: asyncio.Event
     """An event that is set at shutdown, when the node must stop sending new transactions."""
+    delivery_checks: list[Callable[[ExecutionId], Awaitable[bool]]] = field(default_factory=list)
+    """Functions that return True while an execution's result may be on its way to a consumer on the source chain that
+    would accept the next execution's too. They raise ChainError.
+    """
     trust_checks: list[TrustCheck] = field(default_factory=list)
     """Functions that take a running version and its successor, and return False if a consumer distrusts the latter."""
 

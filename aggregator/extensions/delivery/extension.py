@@ -157,6 +157,7 @@ class DeliveryExtension(Extension):
         self._audits = _build_audit_jobs(core, chains, self._feeds)
         if self._local is None:
             return
+        core.delivery_checks.append(self._local.could_be_repeated)
         core.speculation.add_submission_hook(
             partial(self._local.deliver_in_same_block, core.order.send_urgent)
         )

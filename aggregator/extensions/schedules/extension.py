@@ -9,6 +9,7 @@ from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.schedules.console_pages import SchedulePages
 from aggregator.extensions.schedules.jobs.forecasts import RenewalFunds, ScheduleNeeds
 from aggregator.extensions.schedules.jobs.payments import PaymentWork
+from aggregator.extensions.schedules.jobs.pending_actions import PendingActions
 from aggregator.extensions.schedules.jobs.renewals import RenewalWork
 from aggregator.extensions.schedules.jobs.starts import StartWork
 from aggregator.extensions.schedules.metrics import schedule_metric_families
@@ -98,6 +99,7 @@ def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
 
     return StartWork(
         find_streaming=find_streaming,
+        actions=PendingActions(schedules, core.source, core.delivery_checks),
         given_up_phases=core.phases.given_up_phases,
         turns=core.turns,
         stopping=core.stopping,

@@ -93,7 +93,7 @@ class Decisions:
         different = [each for each in later if each.arguments.result not in (b"", result)][-MAX_COMPARED:]
         if not different or delivery.is_owed or (need := await self._find_need(delivery)) is None:
             return None
-        if not (holds_calls(result) and await self._forwarder_voids(consumer, result)):
+        if not (holds_calls(result) and await self.forwarder_voids(consumer, result)):
             # Any other result must keep its place, because most consumers reject one that a later result has overtaken.
             workflow = await self.read_workflow(delivery.workflow_id)
             is_by_hand = delivery.start == (workflow.workflow_id, workflow.creator)
@@ -106,7 +106,7 @@ class Decisions:
                 return each
         return None
 
-    async def _forwarder_voids(self, consumer: Address, result: bytes) -> bool:
+    async def forwarder_voids(self, consumer: Address, result: bytes) -> bool:
         """Return True if these calls would void different ones, which takes a pinned payload."""
         encode, call = (
             load_contract(RESULT_FORWARDER).encode_call,

@@ -62,6 +62,7 @@ from hourglass.extensions.delivery.contracts.void_results import PastDelivery
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.streams.actions import holds_calls
 
 SPONSORSHIP_RETRY_S = 60.0
 """Seconds before the job retries a failed read of which accounts a workflow's creator sponsors."""
@@ -417,6 +418,26 @@ class DeliveryWork(Work[PendingDelivery]):
             for logged in await self.deliveries.events(BlockNumber(min(self._head + 1, head)), head):
                 self._record_delivery(logged.block, logged.event)
         return await self.decisions.find_refusal(delivery, consumer.account) or prepared
+
+    async def could_be_repeated(self, execution_id: ExecutionId) -> bool:
+        """Return True if a result is on its way to a consumer that would accept a second for the same need.
+
+        Also returns True while this node cannot tell yet. Raises ChainError.
+        """
+        if not self._has_recent_history or self.pending.has_unknown_results(execution_id):
+            return True
+        for delivery in list(self.pending.deliveries_for_execution(execution_id)):
+            is_on_its_way = delivery.delivered is None and delivery.progress.state is WorkState.DUE
+            if is_on_its_way and delivery.arguments.result and not await self._is_repetition_void(delivery):
+                return True
+        return False
+
+    async def _is_repetition_void(self, delivery: PendingDelivery) -> bool:
+        result = delivery.arguments.result
+        consumer = self.pending.get_consumer(*delivery.workflow_phase)
+        if self.decisions is None or consumer is None or not holds_calls(result):
+            return False
+        return await self.decisions.forwarder_voids(consumer.account, result)
 
     async def _has_rivals(self, decisions: Decisions, delivery: PendingDelivery) -> bool:
         is_decision = await decisions.may_be_void(delivery.workflow_id, delivery.arguments.result)

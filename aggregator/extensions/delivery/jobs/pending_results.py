@@ -536,6 +536,12 @@ class PendingDeliveries:
         number = self.started_before + latest
         return number if number > delivery.arguments.number else None
 
+    def has_unknown_results(self, execution_id: ExecutionId) -> bool:
+        """Return True until the execution's end has been seen, and each of its results has been classified."""
+        if execution_id in self._started and execution_id not in self._ended:
+            return True
+        return any(execution == execution_id for execution, _ in self._undecided)
+
     def deliveries_for_execution(self, execution_id: ExecutionId) -> Iterator[PendingDelivery]:
         """Iterate over the tracked deliveries of one execution."""
         return (

@@ -19,6 +19,7 @@ import structlog
 from aggregator.extensions.schedules.jobs.due_starts import DueStart, DueStarts
 from aggregator.extensions.schedules.jobs.forecasts import Forecasts
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
+from aggregator.extensions.schedules.jobs.pending_actions import DELIVERY_POLL_S, PendingActions
 from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, retry_forever
 from aggregator.session_driver import SendCall
 from aggregator.supervision import supervise
@@ -281,6 +282,7 @@ class StartWork(Work[DueStart]):
     send: SendCall
     payments: PaymentWork
     poll_interval_s: float
+    actions: PendingActions | None = None
     find_streaming: Callable[[], Mapping[Address, ExecutionId]] = dict
     """Returns the executions whose streams are producing values, by initiator."""
     given_up_phases: Callable[[ExecutionId], set[int]] = lambda _: set()
@@ -557,6 +559,11 @@ class StartWork(Work[DueStart]):
                 self._handle_start_rejection(start, ready)
                 return
             self._obstacles.pop(schedule, None)
+            if occurrence.event is None and self.actions and await self.actions.delays_start(schedule):
+                # The turns begin again, or all aggregators would send the start once the delivery lands.
+                start.progress.since = self.now
+                start.progress.next_try = self.now + DELIVERY_POLL_S
+                return
             if self.stopping.is_set():
                 return
             if occurrence.event is not None and self.turns.me not in self.turns.allowlist:
