@@ -34,7 +34,7 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, 
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.release import release_of
 from hourglass.workflow.streams.series import alarm_plan_of
-from hourglass.workflow.streams.tick_clock import LEAD_S, TickClock
+from hourglass.workflow.streams.tick_clock import LEAD_S, TOLERANCE_S, TickClock
 
 MAX_EXECUTIONS = 1_024
 MAX_SLOTS = 4_096
@@ -179,8 +179,15 @@ class SlotReader:
 
     def _known_stream_snapshot(self, slot: ObservationSlot, follows_tick: bool) -> ChainSnapshot | None:
         """Return a stream's known state if it is recent enough for this message, and the tick is current."""
-        known = self.streams.get(slot)
-        if known is None or asyncio.get_running_loop().time() > known.read_at + MAX_AGE_S:
+        if (known := self.streams.get(slot)) is None:
+            return None
+        if known.reads_chain and slot.tick and not follows_tick:
+            clock = self.chain.clock()
+            early = replace(known.snapshot, clock=max(clock, self.tick_clock.now_from_last_head(clock)))
+            # Such a request only schedules the tick, which then reads the latest state.
+            if 0 < early.seconds_until(slot.tick) <= TOLERANCE_S and check_tick(slot.tick, early) is None:
+                return early
+        if asyncio.get_running_loop().time() > known.read_at + MAX_AGE_S:
             return None
         if known.reads_chain and not follows_tick:
             return None

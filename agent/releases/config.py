@@ -127,7 +127,9 @@ class ReleasesConfig(StrictModel):
     unset, only releases without dependencies can be installed.
     """
     poll_interval_s: float = Field(default=3.0, gt=0)
-    """Interval between checks for announcements and approvals. Each check costs one RPC request per creator."""
+    """Interval between checks for approvals and changed settings. If you set it, the agent also reads announcements
+    this often, with one RPC request for every 100 creators. Otherwise, it reads them every two minutes.
+    """
     idle_s: float = Field(default=300.0, gt=0)
     """Stop a release's process after this long without a call. The next call starts it again. A creator's host process
     stops once it is idle too, and none of the creator's releases runs.

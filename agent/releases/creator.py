@@ -18,6 +18,7 @@ from agent.releases import policy
 from agent.releases.acceptance import ACCEPTED_AUTOMATICALLY
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.policy import Decision, ReleaseRecord
+from agent.releases.polling import announcement_interval_s, seconds_to_next_read
 from agent.releases.port import CreatorSummary
 from agent.releases.preparing import Preparer
 from agent.releases.runtime import ConfinedRuntime
@@ -25,6 +26,7 @@ from agent.releases.serving import ReleaseCalls
 from agent.releases.state import CreatorState, Retries, Sources
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
+from hourglass.chain.loop_time import loop_time
 from hourglass.common.timestamps import format_timestamp
 from messages.releases import ReleaseState, ReleaseStatus
 
@@ -283,7 +285,16 @@ class AnnouncementFollower:
         while True:
             async with self.state.reporting("cannot read a creator's announcements"):
                 await self._read_announcements()
-            await asyncio.sleep(self.state.shared.poll_interval_s)
+            if self.state.has_read:
+                await asyncio.sleep(seconds_to_next_read(loop_time(), self._interval_s))
+            else:
+                await asyncio.sleep(
+                    self.state.shared.poll_interval_s
+                )  # Until then, the creator's work is refused.
+
+    @property
+    def _interval_s(self) -> float:
+        return announcement_interval_s(self.state.shared, self.state.sources.poll_interval_s)
 
     async def _read_announcements(self) -> None:
         in_review, self._in_review = self._in_review, set()
@@ -299,7 +310,7 @@ class AnnouncementFollower:
             for digest, announcement in announced.items():
                 record = self.state.records.get(digest)
                 if record is not None and digest in in_review:
-                    record = policy.reviewed(record, now - self.state.now, self.state.shared.poll_interval_s)
+                    record = policy.reviewed(record, now - self.state.now, self._interval_s)
                 self.state.records[digest] = policy.observe(record, announcement.announced_at)
                 if announcement != self.state.announced.get(digest):
                     # New mirrors are worth an early retry, but the creator must not be able to reset the backoff.

@@ -16,6 +16,8 @@ from agent.sandbox.quota import CHAIN_READ_SLOTS, SharedSlots
 from hourglass.bus.port import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import open_releases
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
+from hourglass.chain.port import Block
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.releases.sandbox_waiver import SandboxWaiver, find_waiver
 
@@ -72,8 +74,11 @@ async def follow_releases(
     if waiver is not None:
         log.warning("this local agent has no sandbox, and runs its user's own releases unconfined")
 
+    heads = CoalescedReads[None, Block]()
+
     async def head_time() -> int:
-        return (await chain.head()).timestamp
+        # All creators are polled at the same moment.
+        return (await heads.read(None, chain.head)).timestamp
 
     runtime = ConfinedRuntimes(
         store=store,
@@ -85,6 +90,14 @@ async def follow_releases(
         other_chains=config.chains,
         waiver=waiver,
     )
-    sources = Sources(contract, head_time, runtime, chain, config.chains, config.chain.confirmations)
+    sources = Sources(
+        contract,
+        head_time,
+        runtime,
+        chain,
+        config.chains,
+        config.chain.confirmations,
+        config.chain.poll_interval_s,
+    )
     async with ReleaseManager.open(config.releases, sources, changed_settings) as manager:
         yield manager

@@ -50,6 +50,9 @@ class Sources:
     other_chains: tuple[AgentChainConfig, ...] = ()
     confirmations: int = 0
     """The source chain's confirmations, for which deterministic handlers wait."""
+    poll_interval_s: float = 0.0
+    """The setting `chain.poll_interval_s`, of which the default interval between reads of announcements is a multiple.
+    """
 
     @property
     def chain_ids(self) -> set[int]:

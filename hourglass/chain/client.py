@@ -75,6 +75,7 @@ class EvmChain(ContractCalls):
 
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
         self.block_by_hash = events.block_by_hash
+        self.recent_block = events.recent_block
         self.finalized_block_number = events.finalized_block_number
         self.events, self.events_in_block, self.execution_events = (
             events.events,

@@ -359,6 +359,10 @@ class Chain(ChainState, Protocol):
         """Raise ChainError(ENDPOINT_LAGS) if the endpoint's head block `newest` is too old at the Unix time `now`."""
         ...
 
+    def recent_block(self, max_age_s: float) -> Block | None:
+        """Return a block of at most this age that a recent read has returned, or None. It sends no request."""
+        ...
+
     async def balance(self, account: Address) -> int:
         """Return the account's balance in wei."""
         ...

@@ -28,6 +28,10 @@ CHAIN_CHECK_REUSE_S = 60.0
 
 The value is half of the related alert's delay.
 """
+RECENT_BLOCK_S = 90.0
+"""The age up to which a block that the node's work has read replaces that check. It is below the two minutes at which
+an alert reports the head's age, and above that of the block that a tick read a minute ago.
+"""
 
 T = TypeVar("T")
 
@@ -67,6 +71,8 @@ class ReadinessCheck:
     depends_on: Callable[[], object] = lambda: None
     """A function whose return value tells when a cached result is outdated. If the value changes, the check runs again.
     """
+    is_implied: Callable[[], bool] = lambda: False
+    """A function that returns True if the node's own work shows that a check that has passed would pass again."""
 
     async def run_check(self) -> HourglassError | None:
         """Run the check, and return its error or None if it passes."""
@@ -101,7 +107,13 @@ class NodeDependencies:
     def checks(self) -> tuple[ReadinessCheck, ...]:
         """The readiness checks for the chain and the bus."""
         return (
-            ReadinessCheck("chain", self._check_chain, Reason.CHAIN_UNREACHABLE, CHAIN_CHECK_REUSE_S),
+            ReadinessCheck(
+                "chain",
+                self._check_chain,
+                Reason.CHAIN_UNREACHABLE,
+                CHAIN_CHECK_REUSE_S,
+                is_implied=self._adopt_recent_block,
+            ),
             ReadinessCheck("bus", partial(self.bus.check, STREAMS, self.access), Reason.BUS_UNREACHABLE),
         )
 
@@ -114,6 +126,12 @@ class NodeDependencies:
         with suppress(BusError, TimeoutError):
             async with asyncio.timeout(CHECK_TIMEOUT_S):
                 self.certified_until = await self.bus.certificate_expiry()
+
+    def _adopt_recent_block(self) -> bool:
+        """Take a block that the node has read anyway for the head, and return False if there is none."""
+        if (recent := self.chain.recent_block(RECENT_BLOCK_S)) is not None:
+            self.head = recent
+        return recent is not None
 
     async def _check_chain(self) -> None:
         newest, _ = await asyncio.gather(self.chain.head(), self.chain.check_chain_id())
@@ -164,6 +182,8 @@ class Readiness:
         if check.name in self._passed:
             passed_at, passed_with = self._passed[check.name]
             if now < passed_at + reuse * check.reuse_for_s and value == passed_with:
+                return None
+            if reuse >= 1 and check.is_implied():
                 return None
         failure = await check.run_check()
         if failure is None:

@@ -9,6 +9,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.view_batches import MAX_VIEWS
+from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime
@@ -50,17 +52,20 @@ class Announcements(Protocol):
 @dataclass(slots=True)
 class EvmReleases(DeployedContract):
     """A client for the `Releases` contract. Announcements are cached, so a poll that finds no change reads one storage
-    slot.
+    slot. Concurrent polls of different creators share one request.
     """
 
     contract: Contract = field(default_factory=partial(load_contract, "Releases"))
     _latest: dict[Address, tuple[bytes, tuple[Announcement, ...]]] = field(default_factory=dict, init=False)
     """The revision and announcements of each creator that was polled."""
+    _revision_reads: CoalescedReads[None, dict[Address, bytes | None]] = field(
+        default_factory=CoalescedReads, init=False
+    )
 
     async def announcements(self, creator: Address) -> tuple[Announcement, ...]:
         """Return the creator's announcements, oldest first, without withdrawn ones. Raises ChainError."""
         cached = self._latest.get(creator)
-        if cached is not None and (cached[0],) == await self.read("revisionOf", str(creator)):
+        if cached is not None and cached[0] == await self._read_revision(creator):
             return cached[1]
         revision, rows = await self.read("announcementsOf", str(creator))
         announcements = tuple(
@@ -69,6 +74,28 @@ class EvmReleases(DeployedContract):
         )
         self._latest[creator] = revision, announcements
         return announcements
+
+    async def _read_revision(self, creator: Address) -> bytes:
+        revisions = (
+            await self._revision_reads.read(None, self._read_all_revisions) if len(self._latest) > 1 else {}
+        )
+        return revisions.get(creator) or bytes(await self.read_one("revisionOf", str(creator)))
+
+    async def _read_all_revisions(self) -> dict[Address, bytes | None]:
+        """Return the polled creators' revisions, or none if the endpoint refuses to batch them."""
+        creators = list(self._latest)
+        calls = [
+            (self.address, self.contract.encode_call("revisionOf", str(creator))) for creator in creators
+        ]
+        words: list[bytes | None] = []
+        try:
+            for first in range(0, len(calls), MAX_VIEWS):
+                words += await self.chain.call_views(calls[first : first + MAX_VIEWS])
+        except ChainError as error:
+            if not isinstance(error, RevertedError) and error.reason is not Reason.ENDPOINT_REFUSED:
+                raise
+            return {}
+        return dict(zip(creators, words, strict=True))
 
     def announce(self, project: str, digest: bytes, size: int, mirrors: tuple[str, ...] = ()) -> CallContract:
         """Build the call that announces a release of the sender."""

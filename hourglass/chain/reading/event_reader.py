@@ -10,6 +10,7 @@ from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.decoding import may_have_events
 from hourglass.chain.endpoints.lag import BlockDelayTracker
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.reading.scan_cache import ScanCache
 from hourglass.chain.reading.view_calls import ContractCalls
@@ -56,6 +57,20 @@ class EventReader:
     """The Bloom filters that showed no relevant events, by block number. Those blocks' logs were not requested."""
     _others: list[Address] = field(default_factory=list, init=False)
     """Other followed contracts. Their events are read in the same request as the state machine's."""
+    _newest: tuple[Block, float] | None = field(default=None, init=False)
+    """The block with the latest timestamp that a read has returned, and the event loop's time at that read."""
+
+    def recent_block(self, max_age_s: float) -> Block | None:
+        """Return the newest block that any read has returned, if both that read and the block are this recent."""
+        if self._newest is None:
+            return None
+        block, read_at = self._newest
+        return block if max(loop_time() - read_at, time.time() - block.timestamp) <= max_age_s else None
+
+    def _record_block(self, block: Block) -> Block:
+        if self._newest is None or block.timestamp >= self._newest[0].timestamp:
+            self._newest = block, loop_time()
+        return block
 
     async def head(self) -> Block:
         """Return the endpoint's head block. Concurrent callers share one request."""
@@ -68,7 +83,7 @@ class EventReader:
         self.late.record_head(newest, time.time())
         if self.scans:
             self.scans.head = newest
-        return newest
+        return self._record_block(newest)
 
     async def block(self, number: BlockNumber) -> Block | None:
         """Return the block with this number, or None if the endpoint lacks it. Concurrent callers share one request."""
@@ -76,7 +91,9 @@ class EventReader:
 
     async def _read_block(self, number: BlockNumber) -> Block | None:
         response = await self.calls.request("eth_getBlockByNumber", hex(number), False)
-        return None if response is None else self.calls.decode(decoding.decode_block, response)
+        if response is None:
+            return None
+        return self._record_block(self.calls.decode(decoding.decode_block, response))
 
     async def block_by_hash(self, block_hash: bytes) -> Block | None:
         """Return the block with this hash, which may be orphaned, or None if the endpoint does not have it."""

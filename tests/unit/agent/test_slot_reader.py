@@ -117,6 +117,19 @@ def test_a_refresh_repeats_the_cause_check_while_the_start_is_recent_and_then_ra
     run_simulated(main, 0)
 
 
+async def test_a_request_just_before_its_tick_reads_nothing_and_cannot_begin_the_tick() -> None:
+    chain = Mock(wraps=(endpoint := Endpoint(samples.view(PhaseType.CONTINUOUS), samples.streaming())))
+    reader, tick = SlotReader(chain, None), current_tick(endpoint)
+    due = (await reader.read(tick)).schedule.due_time(tick.tick + 1)
+    reader.streams.record_chain_read(tick)
+    seen = []
+    for early_s in (0.3, 0):
+        chain.clock = Mock(return_value=due - early_s)
+        snapshot = await reader.read(tick.at_tick(Tick(tick.tick + 1)))
+        seen.append((endpoint.reads, snapshot.seconds_until(Tick(tick.tick + 1)) > 0))
+    assert seen == [(1, True), (2, False)]
+
+
 async def test_a_shared_read_does_not_set_the_time_of_ticks_back() -> None:
     chain = Endpoint(samples.view(PhaseType.CONTINUOUS), samples.streaming())
     reader, tick = SlotReader(cast("Any", chain), None), samples.OBSERVATION_SLOT.at_tick(Tick(1))

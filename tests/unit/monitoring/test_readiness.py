@@ -1,15 +1,21 @@
 """What a node says about what it needs."""
 
 import asyncio
+import time
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from hourglass.errors import BusError
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.port import Block
+from hourglass.chain.reading.event_reader import EventReader
+from hourglass.errors import BusError, ChainError
 from hourglass.monitoring import readiness
 from hourglass.monitoring.alerts.watch import readiness_cache_factor
 from hourglass.monitoring.config import AlertsConfig
-from hourglass.monitoring.readiness import Readiness, ReadinessCheck, readiness_report
+from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck, readiness_report
 from hourglass.reasons import Reason
+from hourglass.testing.virtual_time import run_simulated
 
 
 async def well() -> None:
@@ -88,6 +94,44 @@ async def test_alerts_reuse_a_pass_until_its_value_changes_and_never_a_failure(
     assert (await made.run_checks(reuse=1))["account"]
     is_down = False
     assert not (await made.run_checks(reuse=1))["account"]
+
+
+def test_alerts_take_the_blocks_that_work_has_read_and_notice_when_those_stop(monkeypatch) -> None:
+    monkeypatch.setattr(time, "time", loop_time)
+    requests, is_down = [], False
+
+    async def request(method, number, _):
+        requests.append(number)
+        if is_down:
+            raise ChainError(Reason.CHAIN_UNREACHABLE)
+        # A tick reads a block two behind the head.
+        return Block(1, b"", b"", int(loop_time()) - (0 if number == "latest" else 24))
+
+    async def request_decoded(_, *arguments):
+        return await request(*arguments)
+
+    calls = Mock(request=request, request_decoded=request_decoded, decode=lambda _, block: block)
+    calls.followed.head = None
+
+    async def main() -> float:
+        nonlocal is_down
+        events = EventReader(calls)
+        chain = AsyncMock(head=events.head, recent_block=events.recent_block)
+        dependencies = NodeDependencies(chain, Mock(clock_ahead_s=0.0))
+        made = checked(dependencies.checks[0])
+        for second in range(0, 3_600, 5):
+            if second % 60 == 30:
+                await events.block(1)
+            assert not (await made.run_checks(reuse=1))["chain"]
+            assert loop_time() - dependencies.head.timestamp < 120, "an alert fires at that age"
+            await asyncio.sleep(5)
+        assert (requests.count("latest"), chain.check_chain_id.await_count) == (1, 1)
+        is_down, began = True, loop_time()
+        while not (await made.run_checks(reuse=1))["chain"]:
+            await asyncio.sleep(5)
+        return loop_time() - began
+
+    assert run_simulated(main, 0) <= 60
 
 
 @pytest.mark.parametrize(

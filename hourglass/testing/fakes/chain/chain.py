@@ -144,6 +144,10 @@ class MemoryChain(MockStateReads):
     async def check_lag(self, newest: Block, now: float) -> None:
         """Do nothing, since the ledger's clock is unrelated to wall-clock time."""
 
+    def recent_block(self, max_age_s: float) -> Block | None:
+        """Return None, since no block's age can be judged by the wall clock."""
+        return None
+
     async def block(self, number: BlockNumber) -> Block | None:
         """Return a block header by number, or None if this endpoint does not see the block."""
         await self.before("block")

@@ -1,0 +1,98 @@
+"""An agent's requests for announcements do not grow with the number of its creators."""
+
+import asyncio
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+
+from agent.releases.config import ReleasesConfig
+from agent.releases.polling import announcement_interval_s, seconds_to_next_read
+from hourglass.chain.contracts.releases import EvmReleases
+from hourglass.chain.loop_time import loop_time
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.identifiers import Address
+
+HOUR_S = 3_600
+
+
+def creators(count):
+    return [Address(number.to_bytes(20)) for number in range(1, count + 1)]
+
+
+def settings(count, **more):
+    entries = [{"address": str(creator)} for creator in creators(count)]
+    return ReleasesConfig.model_validate({"directory": "/releases", "creators": entries, **more})
+
+
+class Endpoint:
+    """Serves a `Releases` contract in which a creator's revision is its number of announcements."""
+
+    def __init__(self, refuses_batches=False):
+        self.requests, self.announced, self.refuses_batches = Counter(), Counter(), refuses_batches
+
+    def revision(self, creator):
+        return self.announced[creator].to_bytes(32)
+
+    async def view(self, _contract, _address, name, creator):
+        await self.receive(name)
+        creator = Address.parse(creator)
+        rows = [(number.to_bytes(32), 1, 0, "project", ()) for number in range(self.announced[creator])]
+        return (self.revision(creator),) if name == "revisionOf" else (self.revision(creator), rows)
+
+    async def call_views(self, calls):
+        await self.receive("batch")
+        if self.refuses_batches:
+            raise ChainError(Reason.ENDPOINT_REFUSED)
+        return [self.revision(Address(data[-20:])) for _, data in calls]
+
+    async def receive(self, name):
+        self.requests[name] += 1
+        await asyncio.sleep(0.08)
+
+
+def follow(config, endpoint):
+    """Return an hour's requests, and the seconds until the last creator's announcement is seen."""
+    contract, interval_s = EvmReleases(endpoint, Address(b"\x77" * 20)), announcement_interval_s(config, 1.0)
+    seen = SimpleNamespace(at=None)
+
+    async def poll(number, creator):
+        await asyncio.sleep(number % 7)  # Creators are added at any time.
+        while True:
+            if await contract.announcements(creator):
+                seen.at = seen.at or loop_time()
+            await asyncio.sleep(seconds_to_next_read(loop_time(), interval_s))
+
+    async def main():
+        accounts = creators(len(config.creators))
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(poll(*entry)) for entry in enumerate(accounts)]
+            await asyncio.sleep(interval_s + 10)
+            endpoint.requests.clear()
+            endpoint.announced[accounts[-1]], began = 1, loop_time()
+            await asyncio.sleep(HOUR_S)
+            for task in tasks:
+                task.cancel()
+        return endpoint.requests, seen.at - began
+
+    return run_simulated(main, 0)
+
+
+@pytest.mark.parametrize(("count", "within_s"), [(1, 120), (2, 120), (100, 120), (250, 360)])
+def test_an_agent_makes_720_requests_a_day_for_any_number_of_creators(count, within_s):
+    requests, noticed_s = follow(settings(count), Endpoint())
+    assert (requests.pop("announcementsOf"), 24 * requests.total()) == (1, 720)
+    assert noticed_s <= within_s
+
+
+@pytest.mark.parametrize("interval_s", [3, 60])
+def test_an_interval_that_the_operator_has_set_is_kept(interval_s):
+    requests, noticed_s = follow(settings(3, poll_interval_s=interval_s), Endpoint())
+    assert (requests["batch"], noticed_s <= interval_s + 1) == (HOUR_S // interval_s, True)
+
+
+def test_an_endpoint_that_refuses_the_batch_still_shows_every_announcement():
+    requests, noticed_s = follow(settings(3), Endpoint(refuses_batches=True))
+    assert (requests["revisionOf"], noticed_s <= 120) == (3 * HOUR_S // 120, True)
