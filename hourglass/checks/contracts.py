@@ -16,6 +16,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.checks.node.resources import NodeResources
 from hourglass.checks.released_contracts import (
+    LATE_SKIPS,
     NO_TABLE_AGE,
     OLD_STATE_MACHINE,
     REPLACED_BUILDS,
@@ -147,10 +148,11 @@ async def _check_state_machine(source_chain: EvmChain, config: ChainConfig) -> C
     age_s = await max_table_age(source_chain)
     if age_s is None:
         return _outdated_warning([OLD_STATE_MACHINE], about)
+    flaws = [LATE_SKIPS] if VERSIONS.index(version) < VERSIONS.index("0.9.0") else []
     # A local operator table has no deallocation delay, so it needs no age limit.
     if age_s == 0 and (config.eigenlayer is not None or await source_chain.uses_eigenlayer()):
-        return _outdated_warning([NO_TABLE_AGE], about)
-    return passes("It is up to date.", about=about)
+        flaws.append(NO_TABLE_AGE)
+    return _outdated_warning(flaws, about) if flaws else passes("It is up to date.", about=about)
 
 
 async def _find_fee_contracts(source_chain: EvmChain) -> list[Address]:

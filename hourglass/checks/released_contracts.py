@@ -34,6 +34,10 @@ OLD_STATE_MACHINE = Flaw(
     "Run `hourglass deploy upgrade`. If the network uses EigenLayer's tables, the admin must then call "
     "`setMaxTableAge(1123200)`.",
 )
+LATE_SKIPS = Flaw(
+    "The contract skips a phase after a branch only at its deadline.",
+    "Run `hourglass deploy upgrade` once all nodes have been upgraded.",
+)
 NO_TABLE_AGE = Flaw(
     "`maxTableAge` is 0, so unless the verifier limits the table age, stake that is no longer slashable can "
     "certify results.",

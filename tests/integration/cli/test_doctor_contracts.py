@@ -26,7 +26,7 @@ from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.checks.contracts import check_contracts
-from hourglass.checks.released_contracts import LOST_EVENTS
+from hourglass.checks.released_contracts import LATE_SKIPS, LOST_EVENTS
 from hourglass.checks.results import CheckStatus
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
@@ -226,6 +226,14 @@ async def test_unrecognised_code_and_empty_addresses_are_unknown(network: Networ
     assert str(empty) in unknowns(report)
     with pytest.raises(ConfigError, match="has only chains"):
         await network.doctor("--address", f"10:{custom}")
+
+
+async def test_the_state_machine_of_0_6_0_is_not_called_up_to_date(network: Network) -> None:
+    await put_behind_proxy(network.anvil, network.deployed, "0.6.0")
+    config = ChainConfig(**network.chain_settings)
+    machine, *_ = [result async for result in check_contracts(evm(network.world), config, ())]
+    assert machine.verdict is CheckStatus.WARNS
+    assert LATE_SKIPS.remedy in machine.remedy
 
 
 async def test_a_state_machine_on_eigenlayer_tables_needs_a_table_age(network: Network) -> None:
