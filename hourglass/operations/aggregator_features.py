@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Any
 
 from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE
 from hourglass.monitoring.status_client import fetch_status
@@ -51,20 +52,42 @@ async def check_new_deposit(network: NetworkConfig) -> list[str]:
     return [finding.text for finding in await _check(network, [_Need(DEPOSITS_FEATURE, danger, True)])]
 
 
+async def needs_earlier_deposits(network: NetworkConfig) -> bool:
+    """Return True if the oldest aggregator that answers is of release 0.8.0, and so needs its `GasDeposits`."""
+    known = [_features_of(status) for status in await _fetch_statuses(network) if status is not None]
+    # Calls came with 0.8.0.
+    return all(CALLS_FEATURE in features for features in known) and any(
+        DEPOSITS_FEATURE not in features for features in known
+    )
+
+
+async def _fetch_statuses(network: NetworkConfig) -> list[dict[str, Any] | None]:
+    if not network.aggregators:
+        return []
+    token = read_access_token(network)
+    return await asyncio.gather(*(asyncio.to_thread(fetch_status, url, token) for url in network.aggregators))
+
+
+def _features_of(status: dict[str, Any]) -> list[object]:
+    features = status.get("features")
+    return features if isinstance(features, list) else []
+
+
 async def _check(network: NetworkConfig, needs: list[_Need]) -> list[Finding]:
     if not needs:
         return []
-    token, urls = read_access_token(network), network.aggregators
-    statuses = await asyncio.gather(*(asyncio.to_thread(fetch_status, url, token) for url in urls))
+    urls = network.aggregators
+    statuses = await _fetch_statuses(network)
     findings = []
     for url, status in zip(urls, statuses, strict=True):
-        features = (status or {}).get("features")
         for need in needs:
-            if status is None or (isinstance(features, list) and need.feature in features):
+            if status is None or need.feature in _features_of(status):
                 continue
             text = f"{need.danger}, and {url} is one of them: ask its operator to upgrade."
             if need.is_required:
-                raise invalid_config_error(text)
+                error = invalid_config_error(text)
+                error.advice = "Run this command again once that aggregator has been upgraded."
+                raise error
             findings.append(Finding(Severity.WARNING, "outdated_aggregator", text))
     silent = [url for url, status in zip(urls, statuses, strict=True) if status is None]
     if urls and not silent:

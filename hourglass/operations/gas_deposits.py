@@ -1,17 +1,22 @@
 """Sends a sponsor's calls to `GasDeposits`, and holds the initial terms of a deposit."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.contracts.builds import Build
 from hourglass.chain.fees.gas_deposits import (
     CONTRACT,
     GAS_DEPOSITS,
+    GAS_DEPOSITS_0_8,
     MAX_RELAYERS,
     GasDeposits,
     Relayers,
     build_call,
 )
+from hourglass.chain.port import Chain
+from hourglass.operations.aggregator_features import check_new_deposit, needs_earlier_deposits
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -25,14 +30,38 @@ This covers a call with thirty such operators, and stays below the 2^24 gas that
 EARLIER_MAX_GAS = 5_000_000
 """The default of release 0.8.0, which added the gas limit of a forwarder's calls."""
 DEFAULT_FEED_INTERVAL_S = 60
+OPENED_BUILDS = {GAS_DEPOSITS: Build(CONTRACT, None), GAS_DEPOSITS_0_8: Build(CONTRACT, "4362441f")}
+"""The contracts in which a first deposit can be opened."""
+EARLIER_DEPOSIT_WARNING = (
+    "An aggregator still runs release 0.8.0, so the gas deposit is opened in that release's contract, which has no "
+    "reserve for a keeper's calls. Run `hourglass gas move` once all aggregators have been upgraded."
+)
+
+
+async def choose_deposits(network: NetworkConfig, chain: Chain, sponsor: Address) -> GasDeposits:
+    """Return the contract that has a sponsor's terms, or else the latest that every aggregator serves.
+
+    Raises ChainError or ConfigError.
+    """
+    deposits = await GasDeposits.of_sponsor(chain, sponsor)
+    if (await deposits.account(sponsor)).has_terms or not await needs_earlier_deposits(network):
+        return deposits
+    return replace(deposits, address=GAS_DEPOSITS_0_8)
+
+
+async def check_served(network: NetworkConfig, deposits: GasDeposits, sponsor: Address) -> list[str]:
+    """Return the warnings about opening a deposit there. Raises ConfigError if an aggregator would ignore it."""
+    if (await deposits.account(sponsor)).has_terms:
+        return []
+    return await check_new_deposit(network) if deposits.is_current else [EARLIER_DEPOSIT_WARNING]
 
 
 async def send_to_deposits(
     payer: Payer, contract: Address, function: str, *arguments: object, value_wei: int = 0
 ) -> None:
     """Call the contract, and first deploy it if this chain lacks it. Ether sent to an empty address would be lost."""
-    if contract == GAS_DEPOSITS:
-        await payer.deploy(CONTRACT, load_contract(CONTRACT).bytecode)
+    if (build := OPENED_BUILDS.get(contract)) is not None:
+        await payer.deploy(CONTRACT, build.contract.bytecode)
     await payer.send(build_call(contract, function, *arguments, value_wei=value_wei))
 
 

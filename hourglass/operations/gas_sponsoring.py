@@ -13,13 +13,14 @@ from hourglass.chain.fees.gas_deposits import (
 from hourglass.chain.fees.gas_reserves import ACTION_KEYS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI
-from hourglass.operations.aggregator_features import check_new_deposit
 from hourglass.operations.gas_deposits import (
     DEFAULT_FEED_INTERVAL_S,
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
     add_aggregators,
     check_relayers,
+    check_served,
+    choose_deposits,
     send_terms,
     send_to_deposits,
 )
@@ -42,7 +43,7 @@ class CoverOptions:
 
 async def deposit_gas(payer: Payer, sponsor: Address, wei: int) -> None:
     """Add ether to a sponsor's deposit, in the contract that holds it. Raises ConfigError or ChainError."""
-    deposits = await GasDeposits.of_sponsor(payer.chain, sponsor)
+    deposits = await choose_deposits(payer.network, payer.chain, sponsor)
     await _check_if_new(payer, deposits, sponsor)
     await send_to_deposits(payer, deposits.address, "deposit", sponsor, value_wei=wei)
 
@@ -60,7 +61,7 @@ async def set_gas_terms(
 
     A gas price of 0 and `relayers=None` keep the current values. The initial relayers are the network's aggregators.
     """
-    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    deposits = await choose_deposits(payer.network, payer.chain, payer.address)
     await _check_if_new(payer, deposits, payer.address)
     before = await deposits.account(payer.address)
     price_wei = max_gas_price_wei or before.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI
@@ -85,7 +86,7 @@ async def cover_target(
         raise invalid_config_error(
             f"Chain {payer.chain.chain_id} has no contract at {address}: check --chain."
         )
-    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    deposits = await choose_deposits(payer.network, payer.chain, payer.address)
     before = await deposits.target(payer.address, address)
     if interval_s is None:
         interval_s = before.interval_s if before.max_gas or options.is_deliveries else DEFAULT_FEED_INTERVAL_S
@@ -151,8 +152,7 @@ async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
 
 
 async def _check_if_new(payer: Payer, deposits: GasDeposits, sponsor: Address) -> None:
-    if not (await deposits.account(sponsor)).has_terms:
-        payer.progress.warn(*await check_new_deposit(payer.network))
+    payer.progress.warn(*await check_served(payer.network, deposits, sponsor))
 
 
 async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: ConnectSource) -> None:

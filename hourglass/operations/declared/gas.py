@@ -20,7 +20,6 @@ from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
-from hourglass.operations.aggregator_features import check_new_deposit
 from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.feed import DeclaredFeed
@@ -33,6 +32,8 @@ from hourglass.operations.gas_deposits import (
     EARLIER_MAX_GAS,
     add_aggregators,
     check_relayers,
+    check_served,
+    choose_deposits,
     send_terms,
     send_to_deposits,
     warn_about_unfunded_relayers,
@@ -161,10 +162,9 @@ async def plan_gas(
     """
     payer, chain_id = site.target, site.target.chain.chain_id
     command = f"hourglass gas limit ETHER --chain {chain_id}"
-    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    deposits = await choose_deposits(payer.network, payer.chain, payer.address)
     account, part = await deposits.account(payer.address), await Part.read(site, deposits, workflows)
-    if not account.has_terms:
-        plan.warn(*await check_new_deposit(payer.network))
+    plan.warn(*await check_served(payer.network, deposits, payer.address))
     targets = {*await deposits.targets(payer.address)}
     own, deliveries = await _find_own(payer.chain, targets, covered, workflows), {payer.chain.state_machine}
     is_shared = bool(part.others or targets - own)

@@ -8,17 +8,20 @@ from support.projects.declared_projects import SOURCE, Author
 
 from aggregator.status.status_report import FEATURES
 from hourglass.chain.contracts.builds import Build
-from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE, GAS_DEPOSITS_0_8, build_call
+from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE, GAS_DEPOSITS_0_8, GasDeposits, build_call
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.project_network import serve_mock
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.site import open_site
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.alarms import UNTIL_FEATURE
+from hourglass.workflow.streams.series import BACKOFF_FEATURE
 
 pytestmark = pytest.mark.processes
 
 ETHER, DESTINATION = 10**18, 31_338
+FEATURES_OF_0_8 = [name for name in FEATURES if name not in (DEPOSITS_FEATURE, BACKOFF_FEATURE)]
 
 
 def declare_results(author: Author, name: str, per_day: str) -> None:
@@ -125,7 +128,7 @@ async def test_no_deposit_is_opened_or_moved_where_an_aggregator_would_ignore_it
         await site.target.deploy("GasDeposits", Build("GasDeposits", "4362441f").contract.bytecode)
         terms = ETHER, 10**11, await payer.chain.aggregators()
         await site.target.send(build_call(GAS_DEPOSITS_0_8, "setTerms", *terms))
-    status: dict[str, Any] = {"features": [each for each in FEATURES if each != DEPOSITS_FEATURE]}
+    status: dict[str, Any] = {"features": [UNTIL_FEATURE]}
     async with serve_mock(lambda: lambda _: httpx.Response(200, json=status)) as url:
         user.settings["aggregators"] = [url]
         assert "ask its operator to upgrade" in await author.publish_error()
@@ -135,8 +138,42 @@ async def test_no_deposit_is_opened_or_moved_where_an_aggregator_would_ignore_it
         assert author.sent == []
         await user.run_json("gas", "deposit", "1", *chain)
 
+        status["features"] = FEATURES_OF_0_8
+        with pytest.raises(ConfigError, match="would ignore a gas deposit") as raised:
+            await user.run_json("gas", "move", *chain)
+        assert "setting" not in raised.value.advice
+
         status["features"] = list(FEATURES)
         ran = await user.run("gas", "move", *chain)
         assert (ran.exit_code, "earlier" in ran.output) == (0, False), ran.output
         assert (await author.gas(owner, DESTINATION))[:2] == ("1 ETH", "1 ETH")
         assert (await user.run_json("gas", "deposit", "1"))["balance"] == "1 ETH"
+
+
+async def test_a_first_deposit_goes_where_an_aggregator_of_0_8_0_serves_it(author: Author) -> None:
+    user, owner = author.user, author.account.address
+
+    async def contracts_in_use() -> list[Address]:
+        async with (
+            open_silent_payer(load_network(user.folder / "network.yaml")) as payer,
+            open_site(payer, DESTINATION) as site,
+        ):
+            chains = payer.chain, site.target.chain
+            return [(await GasDeposits.of_sponsor(chain, owner)).address for chain in chains]
+
+    status: dict[str, Any] = {"features": FEATURES_OF_0_8}
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json=status)) as url:
+        user.settings["aggregators"] = [url]
+        ran = await user.run("gas", "deposit", "1")
+        assert (ran.exit_code, "1 ETH" in ran.stdout, "gas move" in ran.output) == (0, True, True), ran.output
+        assert (await user.run_json("gas", "limit", "0.1"))["balance"] == "1 ETH"
+        declare_results(author, "first", "0.1 ether")
+        for _ in range(2):
+            await author.publish()
+        assert (author.sent, await contracts_in_use()) == ([], [GAS_DEPOSITS_0_8] * 2)
+
+        status["features"] = list(FEATURES)
+        await user.run_json("gas", "move", "--chain", str(DESTINATION))
+        await author.publish()
+        assert (await author.gas(owner, DESTINATION))[:2] == ("1 ETH", "0.1 ETH")
+        assert (await contracts_in_use())[1] != GAS_DEPOSITS_0_8
