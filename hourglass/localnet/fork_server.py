@@ -125,6 +125,8 @@ class ForkServer:
         if (pid := os.fork()) == 0:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            # A server that began in a script's background ignores SIGINT, with which a node is stopped at once.
+            signal.signal(signal.SIGINT, signal.default_int_handler)
             for descriptor in (end, *self.exit_code_fds.values()):
                 os.close(descriptor)
             self.request_socket.close()

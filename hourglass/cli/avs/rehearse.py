@@ -8,8 +8,8 @@ import typer
 
 from hourglass.cli.avs.init import Draft
 from hourglass.cli.common.arguments import duration_option
+from hourglass.cli.common.local_shutdown import run_local_network
 from hourglass.cli.common.screen import out, print_note, print_warning
-from hourglass.cli.common.signals import run_until_signal
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ def rehearse(
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise invalid_config_error(f"{folder} is not an empty folder: delete it, or name another folder.")
-    asyncio.run(run_until_signal(_run(folder.absolute(), block_time, has_destination=chains > 1)))
+    run_local_network(_run(folder.absolute(), block_time, has_destination=chains > 1))
 
 
 async def _run(folder: Path, block_s: float, *, has_destination: bool) -> None:

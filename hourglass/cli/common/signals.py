@@ -67,12 +67,17 @@ def run_node(node: Coroutine[Any, Any, None], stop: ShutdownRequest) -> None:
 
 
 async def run_until_signal(
-    node: Coroutine[Any, Any, None], grace_s: float = 0.0, stop: ShutdownRequest | None = None
+    node: Coroutine[Any, Any, None],
+    grace_s: float = 0.0,
+    stop: ShutdownRequest | None = None,
+    on_signal: Callable[[], None] | None = None,
 ) -> None:
     """Run the node until SIGINT, SIGTERM or SIGHUP, then cancel it and wait for its cleanup.
 
     If `stop` is given, the first signal requests a graceful shutdown. The node is cancelled after `stop.grace_s`, or on
     a second signal. Tasks still running a few seconds after that are cancelled repeatedly until they end.
+
+    `on_signal` is called for each signal, even while a blocking call holds up the event loop.
     """
     loop = asyncio.get_running_loop()
     task = asyncio.create_task(node)
@@ -101,6 +106,9 @@ async def run_until_signal(
         # nohup ignores SIGHUP on purpose.
         if signal.getsignal(number) is not signal.SIG_IGN:
             loop.add_signal_handler(number, handle)
+            if on_signal is not None:
+                # The loop learns of a signal through its wakeup descriptor, so it does not need Python's handler.
+                signal.signal(number, lambda *_: on_signal())
     try:
         await task
     except asyncio.CancelledError:

@@ -17,9 +17,9 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
+from hourglass.cli.common.local_shutdown import run_local_network
 from hourglass.cli.common.network import link_network_file, load_network, require_no_running_network
 from hourglass.cli.common.screen import err, out, parse_markup
-from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.plan import (
     SCHEDULE_DEPOSIT_ETHER,
     SHUTDOWN_GRACE_S,
@@ -202,7 +202,7 @@ def demo(
     """
     require_no_running_network()
     preload()
-    asyncio.run(run_until_signal(_run_demo(template), SHUTDOWN_GRACE_S))
+    run_local_network(_run_demo(template), SHUTDOWN_GRACE_S)
 
 
 async def _run_demo(template: str) -> None:

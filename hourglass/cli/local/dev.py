@@ -15,9 +15,9 @@ from typer._click.core import ParameterSource
 from typer._click.globals import get_current_context
 
 from hourglass.cli.common.arguments import duration_option, parse_assignments
+from hourglass.cli.common.local_shutdown import run_local_network
 from hourglass.cli.common.network import link_network_file, load_network, require_no_running_network
 from hourglass.cli.common.screen import err, out, print_note
-from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.dev_output import (
     describe_timing,
@@ -319,7 +319,7 @@ def dev(
         running = run_rehearsal(plan, project, required)
     else:
         running = run_dev_network(plan, served, project, fork)
-    asyncio.run(run_until_signal(running, SHUTDOWN_GRACE_S))
+    run_local_network(running, SHUTDOWN_GRACE_S)
 
 
 def _require_free_port(option: str, port: int | None) -> None:

@@ -13,10 +13,10 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.arguments import duration_option, parse_seconds
+from hourglass.cli.common.local_shutdown import run_local_network
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.plan import SHUTDOWN_GRACE_S
 from hourglass.workflow.streams.observation_limits import keys_that_fit
 
@@ -541,7 +541,7 @@ def _run_benchmark(
         rows.extend(await benchmark)
 
     with show_progress(progress_label):
-        asyncio.run(run_until_signal(work(), SHUTDOWN_GRACE_S))
+        run_local_network(work(), SHUTDOWN_GRACE_S)
     if not rows:
         raise KeyboardInterrupt
     return rows
