@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from hourglass.chain.block import Block
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.endpoints.followed_logs import FollowedLogs
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import RevertedError
@@ -31,6 +32,7 @@ class FollowedState:
     """The event loop time before which no newer block is expected."""
     trusts_logs: bool = True
     """False with an endpoint quorum, which does not cover the watcher's logs. A result then lasts one block."""
+    logs: FollowedLogs = field(default_factory=FollowedLogs)
     _head: Block | None = None
     _views: dict[tuple[Address, bytes], tuple[tuple[Address, ...], bool]] = field(default_factory=dict)
     _results: BoundedCache[tuple[Address, bytes], tuple[Hashable, bytes | RevertedError]] = field(
@@ -42,6 +44,11 @@ class FollowedState:
     def head(self) -> Block | None:
         """The endpoint's head block, or None if a newer block may exist."""
         return self._head if loop_time() < self.until else None
+
+    @property
+    def last_head(self) -> Block | None:
+        """The endpoint's head block at the watcher's latest poll, or None after a failure or a reorg."""
+        return self._head
 
     def follow(
         self, abi: str, to: Address, *views: str, also: Address | None = None, may_lag: bool = False
@@ -57,11 +64,14 @@ class FollowedState:
     def share(self, head: Block, until: float) -> None:
         """Record a head whose logs the watcher has read."""
         self._head, self.until, self.first_block = head, until, self.first_block or head.number
+        if self.trusts_logs:
+            self.logs.advance(head.number)
 
     def reset(self) -> None:
         """Discard the head and all results, because the watcher's logs may not cover every change."""
         self.last_logs, self.first_block, self._head = dict.fromkeys(self.last_logs, 0), None, None
         self._resets += 1
+        self.logs.reset()
 
     def head_for(self, to: Address, data: bytes, is_pinned: bool = False) -> Block | None:
         """Return the block at which a call's result is shared, or None if the endpoint must be asked."""

@@ -160,6 +160,8 @@ class _Watcher(Generic[E]):
     def handle_failure(self, is_refused: bool) -> None:
         """Handle an endpoint failure: fetch the head again, and request fewer blocks at a time."""
         self.head, self.concurrency = None, 1
+        if is_refused:
+            self.shared.logs.record_refusal()
         # The retry then omits the logs that only shared views need, in case they exceed the endpoint's limit.
         self.shared.reset()
         (

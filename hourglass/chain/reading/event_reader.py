@@ -48,7 +48,7 @@ class EventReader:
     _events: CoalescedReads[tuple[Hashable, ...], FollowedEvents] = field(
         default_factory=CoalescedReads, init=False
     )
-    """In-flight event reads, keyed by the blocks and the number of followed contracts."""
+    """In-flight event reads, keyed by the blocks and the followed contracts."""
     _blooms_are_reliable: bool | None = field(default=None, init=False)
     """True if the chain's Bloom filters have proved reliable, False if not, and None before the first event is seen."""
     _ruled_out: BoundedCache[str, int] = field(
@@ -158,24 +158,25 @@ class EventReader:
         return self.calls.decode(convert, events.others.get(contract, []))
 
     async def _followed_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
-        key = first, last, len(self._others)
+        key = first, last, len(self._others), *self.calls.followed.logs.emitters_for(last)
         return await self._events.read(key, partial(self._read_events_in_range, first, last))
 
     async def _followed_events_in_block(self, block: Block) -> FollowedEvents:
-        return await self._events.read(
-            (block.hash, len(self._others)), partial(self._read_events_in_block, block)
-        )
+        key = block.hash, len(self._others), *self.calls.followed.logs.emitters_for(block.number)
+        return await self._events.read(key, partial(self._read_events_in_block, block))
 
     async def _read_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
+        split = partial(self._split_by_contract, self.calls.followed.logs.emitters_for(last))
         logs = await self._request_logs({"fromBlock": hex(first), "toBlock": hex(last)}, last)
-        return self.calls.decode(partial(self._check_blooms_and_decode, self._split_by_contract), logs)
+        return self.calls.decode(partial(self._check_blooms_and_decode, split), logs)
 
     def _followed_contracts(self, last: BlockNumber) -> list[Address]:
-        """Return the contracts whose logs are read up to this block, with those on which shared views depend."""
+        """Return the contracts whose logs are read up to this block, with those that shared views and logs need."""
         shared = self.calls.followed
         is_recent = shared.first_block is not None and last >= shared.first_block
         sources = shared.last_logs if is_recent else ()
-        return list(dict.fromkeys((self.calls.state_machine, *self._others, *sources)))
+        emitters = shared.logs.emitters_for(last)
+        return list(dict.fromkeys((self.calls.state_machine, *self._others, *sources, *emitters)))
 
     async def _request_logs(self, block_filter: dict[str, str], last: BlockNumber) -> Any:
         followed = list(map(str, self._followed_contracts(last)))
@@ -196,15 +197,17 @@ class EventReader:
         if not may_have and (is_empty or (self._blooms_are_reliable and block.log_bloom)):
             self._ruled_out[hex(block.number)] = block.log_bloom
             return FollowedEvents((), {})
+        split = partial(self._split_by_contract, self.calls.followed.logs.emitters_for(block.number))
         logs = await self._request_logs({"blockHash": "0x" + block.hash.hex()}, block.number)
         if logs and self._blooms_are_reliable is not False:
             self._blooms_are_reliable = may_have
-        return self.calls.decode(self._split_by_contract, logs)
+        return self.calls.decode(split, logs)
 
-    def _split_by_contract(self, logs: list[Any]) -> FollowedEvents:
+    def _split_by_contract(self, emitters: list[Address], logs: list[Any]) -> FollowedEvents:
         by_contract: dict[Address, list[Any]] = {}
         for log in logs:
             by_contract.setdefault(Address.parse(log["address"]), []).append(log)
+        self.calls.followed.logs.record(emitters, by_contract)
         last_logs = self.calls.followed.last_logs
         for contract in by_contract.keys() & last_logs.keys():
             last_logs[contract] = max(last_logs[contract], int(by_contract[contract][-1]["blockNumber"], 16))

@@ -18,7 +18,7 @@ from hourglass.chain.endpoints.shared_reads import CachedRead, gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.port import ChainLog
+from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.pricing import cap_tip_to_refund, reimbursable_price
 from hourglass.chain.transactions.storage_costs import StoragePrices
@@ -133,6 +133,16 @@ class EvmSchedules(LogBasedSchedules):
         }
 
     # ── Due occurrences ───────────────────────────────────────────────────────────────────────────────
+
+    async def scan_head(self) -> Block:
+        """Return the watcher's head if there is one, because the node has the logs up to that block."""
+        return self.chain.followed.last_head or await self.chain.head()
+
+    def followed_logs(
+        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+    ) -> list[ChainLog] | None:
+        """Return the matching logs that came with the watcher's queries, or None if those do not cover the range."""
+        return self.chain.followed.logs.find(emitter, topics, first, last)
 
     async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
         """Return the event schedules or the time-based schedules to serve, highest priority first."""

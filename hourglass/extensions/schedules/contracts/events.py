@@ -250,6 +250,16 @@ class LogBasedSchedules(Schedules, ABC):
     ) -> StartOccurrence | StartRejection:
         """Simulate a call to a schedule, and return the call to send or the reason why it would fail."""
 
+    async def scan_head(self) -> Block:
+        """Return the block at which a scan for events ends."""
+        return await self.chain.head()
+
+    def followed_logs(
+        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+    ) -> list[ChainLog] | None:
+        """Return the matching logs of the latest blocks if the node already has them, and otherwise None."""
+        return None
+
     async def prepare_payment(
         self, begun: StartedExecution, sender: Address
     ) -> StartOccurrence | StartRejection:
@@ -327,7 +337,9 @@ class LogBasedSchedules(Schedules, ABC):
 
         The scan starts at block `since`. If `since` is None, the scan covers the last `CATCH_UP_S` seconds.
         """
-        newest, waiting, found = await self.chain.head(), tuple(waiting), []
+        newest = await self.scan_head()
+        waiting = tuple(waiting)
+        found = []
         through = newest.number
         earliest = await self._catch_up_start_block(newest, waiting) if since is None else since
         for schedule in waiting:
@@ -390,17 +402,18 @@ class LogBasedSchedules(Schedules, ABC):
         contract.
         """
         is_result_trigger, trust = is_phase_result_log(schedule.topics), upstream_trust_of(schedule.topics)
-        found, first = await self._reuse_last_scan(schedule, first, head)
+        wanted = schedule.topics[:1] if is_result_trigger else schedule.topics
+        earliest = first
+        found, first = await self._reuse_last_scan(schedule, earliest, head)
+        # A scan that reuses nothing asks the endpoint, because it must find what the watcher's query has omitted.
+        is_reusing = first > earliest
         while first <= head.number and len(found) < MAX_EVENTS_PER_SCAN:
             size = self._blocks.get(schedule.address, INITIAL_BLOCK_RANGE)
             last = BlockNumber(min(head.number, first + size - 1))
-            logs = await self.logs(
-                schedule.emitter, schedule.topics[:1] if is_result_trigger else schedule.topics, first, last
-            )
-            blocks = (
-                (last - first + 1) * 2 if len(logs) < MAX_EVENTS_PER_SCAN // 4 else (last - first + 1) // 2
-            )
-            self._blocks[schedule.address] = min(max(1, blocks), MAX_RANGE)
+            logs = self.followed_logs(schedule.emitter, wanted, first, last) if is_reusing else None
+            if logs is None:
+                logs = await self.logs(schedule.emitter, wanted, first, last)
+            self._blocks[schedule.address] = _next_range_size(size, last - first + 1, len(logs))
             first = BlockNumber(last + 1)
             for log in logs:
                 if not _meets_minimum(schedule.at_least, log):
@@ -452,6 +465,13 @@ class LogBasedSchedules(Schedules, ABC):
         """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
         return [log async for _, page in search_in_ranges(read, first, last) for log in page]
+
+
+def _next_range_size(size: int, blocks: int, logs: int) -> int:
+    """Return the blocks per request after one for `blocks`, which is less than `size` if it ended at the head."""
+    if logs >= MAX_EVENTS_PER_SCAN // 4:
+        return max(1, blocks // 2)
+    return min(max(size, 2 * blocks), MAX_RANGE)
 
 
 def _meets_minimum(at_least: int | None, log: ChainLog) -> bool:
