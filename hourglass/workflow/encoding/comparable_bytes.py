@@ -172,22 +172,25 @@ class _LowercaseBytes(ComparableBytes):
         return False
 
 
-class StorageWord(ComparableBytes):
-    """The content of a storage slot, or a part of it. It may hold a bool, and reading it raises no ContractError."""
+class RawBytes(ComparableBytes):
+    """A storage slot, a field of a log or a transaction, or a part of one.
+
+    Unlike a call's result, it may hold an encoded bool, and reading it raises no ContractError for False to stand for.
+    """
 
     __slots__ = ()
 
     def __getitem__(self, key: Any) -> Any:
         part = super().__getitem__(key)
         if isinstance(key, slice):
-            return _StoragePrefix(part) if key.stop else StorageWord(part)
+            return _RawPrefix(part) if key.stop else RawBytes(part)
         return part
 
     def _equals_flag(self, flag: bool) -> bool:
         return int.from_bytes(self) == flag
 
 
-class _StoragePrefix(_ChecksLength, StorageWord):
+class _RawPrefix(_ChecksLength, RawBytes):
     __slots__ = ()
 
 
@@ -222,7 +225,7 @@ def with_comparable_bytes(record: Record, **changes: Any) -> Record:
     """Copy a log, a transaction or a header for a handler. Nodes keep plain bytes, which compare faster."""
     for field in fields(record):
         if type(value := getattr(record, field.name)) is bytes:
-            changes[field.name] = ComparableBytes(value)
+            changes[field.name] = RawBytes(value)
         elif field.name == "topics":
-            changes[field.name] = tuple(map(ComparableBytes, value))
+            changes[field.name] = tuple(map(RawBytes, value))
     return replace(record, **changes)

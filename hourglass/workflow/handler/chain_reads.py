@@ -17,7 +17,7 @@ from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.abi_values import NamedValues
 from hourglass.workflow.encoding.addresses import address_text, make_comparable
 from hourglass.workflow.encoding.calls import Call, Contract
-from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, StorageWord, with_comparable_bytes
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, RawBytes, with_comparable_bytes
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, encode_choice, is_choice
 from hourglass.workflow.encoding.unread import check_not_unread
 from hourglass.workflow.handler.block_header import BlockHeader
@@ -554,7 +554,7 @@ class ChainReader:
             ValueError: The address or the slot is invalid.
         """
         read = self.source.storage(self._to_own_address(contract), to_slot(slot))
-        return StorageWord(await self._record_failure(read))
+        return RawBytes(await self._record_failure(read))
 
     async def transaction(self, tx_hash: bytes | str) -> Transaction:
         """Read a transaction that was mined in the reader's block or earlier.

@@ -32,7 +32,11 @@ VERSION_0_8, VERSION_0_9 = (
 )
 PROJECT = ROOT / "tests/support/projects/value_uses"
 LOG = "(await ctx.chain.events(target, target.Granted, since=1))[0]"
-STORAGE = (
+MAY_HOLD_A_BOOL = (
+    f"{LOG}.topics[2]",
+    f"{LOG}.data",
+    f"{LOG}.data[:1]",
+    f"{LOG}.topics[1][:1]",
     "await ctx.chain.storage(target, 0)",
     "await ctx.chain.storage(target, 1)",
     "(await ctx.chain.storage(target, 0))[-1:]",
@@ -41,7 +45,7 @@ STORAGE = (
 READ = ("status", "flags", "pair", "reserves", "root", "digest", "selector", "note", "owner", "pending")
 VALUES = (
     *(f"await read(target.{name}())" for name in READ),
-    *STORAGE,
+    *MAY_HOLD_A_BOOL,
     "await read(target.checkUpkeep(b''))",
     "await ctx.chain.call(TARGET, 'flags()(bool,uint256)')",
     "await ctx.chain.call(TARGET, 'pair()(uint112,uint112)')",
@@ -55,8 +59,6 @@ VALUES = (
     "(await read(target.digest())).hex()[2:]",
     "(await failure(read(target.broken()))).data",
     "str(await failure(read(target.broken())))",
-    f"{LOG}.topics[2]",
-    f"{LOG}.data",
     f"{LOG}.args(target.Granted)",
     "target",
     "target.owner",
@@ -151,7 +153,7 @@ def right_result(value: str, use: str, earlier: str | None, later: str | None) -
         return earlier or later
     # False marks a failed or missing read, and no handler wants a class's name in its YAML. Otherwise, the releases
     # differ only in the text of an error, and where 0.9.0 made a comparison hold as written.
-    if ("False" in use and value not in STORAGE) or "python/object" in later:
+    if ("False" in use and value not in MAY_HOLD_A_BOOL) or "python/object" in later:
         return earlier
     return later
 
@@ -167,6 +169,7 @@ def test_a_published_bundle_keeps_every_result_that_a_right_handler_can_rely_on(
     reliable = [case for case in CASES if case not in unserialized]
     expected = {case: right_result(*case, earlier[case], later[case]) for case in reliable}
     assert {case: (today[case], result) for case, result in expected.items() if today[case] != result} == {}
+    assert today[f"{LOG}.data[:1]", "x == False"] == "True"
     # The cases must include each way in which the releases differ.
     assert sum(earlier[case] is not None and later[case] is None for case in CASES) > 100
     assert (
