@@ -39,7 +39,11 @@ def bundle_fields(bundle: Bundle) -> dict[str, Any]:
     return {
         "digest": f"0x{bundle.digest.hex()}",
         "size": len(bundle.data),
-        **asdict(bundle.manifest),
+        # `release verify` uses the key `rules` for the version whose build rules match.
+        **{
+            "project_rules" if name == "rules" else name: value
+            for name, value in asdict(bundle.manifest).items()
+        },
         "files": files,
     }
 
