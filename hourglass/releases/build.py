@@ -10,7 +10,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.project.contract_objects import requested_abi_files
-from hourglass.project.stated_rules import parse_project_rules
+from hourglass.project.stated_rules import read_rules
 from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, pack_bundle
@@ -67,7 +67,7 @@ def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, by
     uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
     _check_named_abi_files(root, uses.abi_files, files)
     chains = tuple(sorted({chain_id for workflow in workflows.values() for chain_id in workflow.chains}))
-    followed = _read_followed_rules(files)
+    followed = _read_followed_rules(root, files)
     for spec, workflow in workflows.items():
         _check_rules(spec, workflow, followed)
     return Manifest(
@@ -79,9 +79,10 @@ def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, by
     ).with_rules(followed)
 
 
-def _read_followed_rules(files: Mapping[str, bytes]) -> Rules:
+def _read_followed_rules(folder: Path, files: Mapping[str, bytes]) -> Rules:
     """Return the rules that the bundled project's file states. Raises ConfigError."""
-    return parse_project_rules(files.get(PROJECT, b""), PROJECT)
+    # The bundled copy lacks some sections, and with them perhaps the anchor of a YAML alias.
+    return read_rules(folder) if PROJECT in files else Rules.UNSTATED
 
 
 def _check_rules(spec: str, workflow: Workflow, followed: Rules) -> None:
@@ -256,7 +257,7 @@ def verify_source(
     declared = published
     for rules, (files, dependencies) in sources.items():
         declared = declared or load_declarations(folder, specs, files)
-        declared = declared.with_rules(_read_followed_rules(files))
+        declared = declared.with_rules(_read_followed_rules(folder, files))
         try:
             manifest = replace(
                 declared, dependencies=dependencies, format=min(declared.format, rules.max_format)

@@ -60,6 +60,12 @@ def call(spec: str, payload: bytes = b"") -> bool:
     return asyncio.run(phase.handler(context_for(phase, payload, chain=CHAIN)))
 
 
+@pytest.mark.parametrize(("first_line", "rules"), [("# our rules", 1), ("rules: 2", 2)])
+def test_a_project_builds_if_an_alias_refers_to_a_section_that_bundles_omit(tmp_path, first_line, rules):
+    write(tmp_path, f"{first_line}\nfunding: &none {{}}\ndev: *none\n")
+    assert build_bundle(tmp_path).manifest.rules == rules
+
+
 @pytest.mark.parametrize("payload", [b"", b"thread"])
 @pytest.mark.parametrize("file", ["workflow.py", "src/flows/workflow.py"])
 def test_projects_in_one_process_each_follow_their_own_rules(tmp_path, file, payload):
