@@ -243,7 +243,7 @@ def _build_node(
             stopping=stopping,
             phases=phases,
             send=order.send_urgent,
-            creator_of=source.creator_if_initiator,
+            initiator_of=source.initiator_of,
         ),
     ]
     sessions = {ContractKind.PHASE: phases}

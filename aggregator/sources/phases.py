@@ -375,6 +375,11 @@ class PhaseSource:
             raise ChainError(Reason.UNKNOWN_EXECUTION, "The phase's trigger event has not been read yet.")
         return workflow, (execution.payload, results, trigger_data)
 
+    def initiator_of(self, execution_id: ExecutionId) -> Address | None:
+        """Return the account or schedule that started this execution, or None if its start has not been read."""
+        execution = self.history.executions.get(execution_id)
+        return None if execution is None else execution.initiator
+
     def creator_if_initiator(self, execution_id: ExecutionId) -> Address | None:
         """Return the workflow's creator if the creator started this execution, and None otherwise.
 

@@ -15,10 +15,12 @@ from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, ExecutionId
 
-MAX_PENDING_TIMEOUTS = 128
-"""An account's transactions are mined in order, so each pending timeout can delay a later result."""
+MAX_PENDING_TIMEOUTS = 64
+"""The limit for the executions of one initiator. An aggregator's transactions are mined in order, so each pending
+timeout can delay a later result. Initiators share no limit, because a stranger could then use up a service's places.
+"""
 MAX_PENDING_UNDER_OVERLOAD = 4
-"""The same limit for each creator while phases wait for admission. The excess of an overload ends in timeouts, which
+"""The same limit while phases wait for admission. The excess of an overload ends in timeouts, which
 would otherwise take the capacity from the work that can still succeed.
 """
 
@@ -40,13 +42,11 @@ class MissedDeadline:
 class TimeoutWork(Work[MissedDeadline]):
     """The job that times out expired phase attempts. TaskMailbox tasks expire without a transaction."""
 
-    max_concurrency = MAX_PENDING_TIMEOUTS
-
     name: str = "timeouts"
     phases: PhaseWork
     send: SendCall
-    creator_of: Callable[[ExecutionId], Address | None] = lambda _: None
-    """Returns the workflow's creator if it started the execution itself, without a request."""
+    initiator_of: Callable[[ExecutionId], Address | None] = lambda _: None
+    """Returns the account or schedule that started the execution, without a request."""
     missed: dict[OpenAttempt, MissedDeadline] = field(default_factory=dict)
 
     def on_block(self, head: HeadAdvanced) -> None:
@@ -66,11 +66,11 @@ class TimeoutWork(Work[MissedDeadline]):
         return self.missed.values()
 
     def fairness_group(self, expired: MissedDeadline) -> Address | None:
-        """Return the creator, so that one creator's backlog delays no other's next attempt."""
-        return self.creator_of(expired.started.execution_id)
+        """Return the initiator, so that one service's backlog delays no other's next attempt."""
+        return self.initiator_of(expired.started.execution_id)
 
     def group_concurrency_limit(self, expired: MissedDeadline) -> float:
-        """Return the number of pending timeouts that one creator may have."""
+        """Return the number of pending timeouts that one initiator may have."""
         return MAX_PENDING_UNDER_OVERLOAD if self.turns.pace.load.admission.waiting else MAX_PENDING_TIMEOUTS
 
     def earliest_start_time(self, expired: MissedDeadline) -> float:

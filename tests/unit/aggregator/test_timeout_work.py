@@ -72,11 +72,19 @@ def test_repeated_reverts_back_off() -> None:
 
 
 @pytest.mark.parametrize(
-    ("waiting", "most"), [(0, MAX_PENDING_TIMEOUTS // 2), (1, MAX_PENDING_UNDER_OVERLOAD)]
+    ("waiting", "others", "most"),
+    [
+        (0, 1, MAX_PENDING_TIMEOUTS),
+        (1, 1, MAX_PENDING_UNDER_OVERLOAD),
+        (1, 200, 200 * MAX_PENDING_UNDER_OVERLOAD),
+    ],
 )
-def test_a_backlog_of_timeouts_leaves_room_for_results_and_for_another_creator(waiting, most) -> None:
+def test_a_backlog_of_timeouts_leaves_room_for_results_and_for_another_service(waiting, others, most) -> None:
     executions = [number.to_bytes(32) for number in range(1_000)]
     sent = []
+
+    def initiator_of(execution):
+        return "schedule" if execution == executions[-1] else int.from_bytes(execution) % others
 
     async def send(call: Call) -> Receipt:
         sent.append(call.execution_id)
@@ -88,9 +96,7 @@ def test_a_backlog_of_timeouts_leaves_room_for_results_and_for_another_creator(w
         works = (OpenWork(SLOT, replace(samples.STARTED, execution_id=key)) for key in executions)
         attempts = {work.started: OpenAttempt(work, RetryState(0.0, SESSION_RETRY_POLICY)) for work in works}
         phases = PhaseWork(turns=turns, source=None, edges=None, attempts=attempts)
-        work = TimeoutWork(
-            turns=turns, phases=phases, send=send, creator_of=lambda key: key == executions[-1]
-        )
+        work = TimeoutWork(turns=turns, phases=phases, send=send, initiator_of=initiator_of)
         now = ChainTime(samples.DEADLINE + 1)
         with suppress(TimeoutError):
             async with asyncio.timeout(BLOCK_S), asyncio.TaskGroup() as group:
