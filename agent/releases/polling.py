@@ -7,6 +7,8 @@ from hourglass.chain.encoding.view_batches import MAX_VIEWS
 
 READ_EVERY_POLLS = 120
 """The default interval, in units of `chain.poll_interval_s`. That is 720 requests a day."""
+MAX_INTERVAL_S = 120.0
+"""An agent that polls the chain slowly must still notice a release well before `release publish` stops waiting."""
 EARLY_SHARE = 0.01
 """The part of an interval by which a timer may fire early without causing a second read."""
 
@@ -16,7 +18,7 @@ def announcement_interval_s(config: ReleasesConfig, chain_poll_s: float) -> floa
     if "poll_interval_s" in config.model_fields_set:
         return config.poll_interval_s
     requests = ceil(len(config.creators) / MAX_VIEWS)
-    return max(config.poll_interval_s, READ_EVERY_POLLS * chain_poll_s * requests)
+    return max(config.poll_interval_s, min(READ_EVERY_POLLS * chain_poll_s, MAX_INTERVAL_S) * requests)
 
 
 def seconds_to_next_read(now: float, interval_s: float) -> float:

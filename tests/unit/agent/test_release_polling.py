@@ -87,6 +87,11 @@ def test_an_agent_makes_720_requests_a_day_for_any_number_of_creators(count, wit
     assert noticed_s <= within_s
 
 
+@pytest.mark.parametrize("chain_poll_s", [1, 10, 12])
+def test_an_agent_that_polls_the_chain_slowly_still_reads_every_two_minutes(chain_poll_s):
+    assert announcement_interval_s(settings(1), chain_poll_s) == 120
+
+
 @pytest.mark.parametrize("interval_s", [3, 60])
 def test_an_interval_that_the_operator_has_set_is_kept(interval_s):
     requests, noticed_s = follow(settings(3, poll_interval_s=interval_s), Endpoint())
