@@ -14,6 +14,7 @@ from hourglass.chain.fees.gas_deposits import (
     Relayers,
     build_call,
 )
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.port import Chain
 from hourglass.operations.aggregator_features import check_new_deposit, needs_earlier_deposits
 from hourglass.operations.network_config import NetworkConfig
@@ -53,7 +54,15 @@ async def check_served(network: NetworkConfig, deposits: GasDeposits, sponsor: A
     """Return the warnings about opening a deposit there. Raises ConfigError if an aggregator would ignore it."""
     if (await deposits.account(sponsor)).has_terms:
         return []
-    return await check_new_deposit(network) if deposits.is_current else [EARLIER_DEPOSIT_WARNING]
+    warnings = await check_new_deposit(network) if deposits.is_current else [EARLIER_DEPOSIT_WARNING]
+    # The aggregators may have changed since a first payment. Anyone can pay, so a balance must not choose the contract.
+    for address in OPENED_BUILDS.keys() - {deposits.address}:
+        if balance := (await replace(deposits, address=address).account(sponsor)).balance:
+            warnings.append(
+                f"{sponsor} also has {ETHER.format_amount(balance)} in the `GasDeposits` at {address}, which this "
+                "deposit cannot spend. To use it, run `hourglass gas withdraw`, and deposit it again."
+            )
+    return warnings
 
 
 async def send_to_deposits(

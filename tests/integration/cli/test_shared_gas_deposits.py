@@ -177,3 +177,19 @@ async def test_a_first_deposit_goes_where_an_aggregator_of_0_8_0_serves_it(autho
         await author.publish()
         assert (await author.gas(owner, DESTINATION))[:2] == ("1 ETH", "0.1 ETH")
         assert (await contracts_in_use())[1] != GAS_DEPOSITS_0_8
+
+
+@pytest.mark.parametrize("is_upgraded", [True, False])
+async def test_ether_that_a_change_of_aggregators_leaves_behind_is_named(
+    author: Author, is_upgraded: bool
+) -> None:
+    before, after = (FEATURES_OF_0_8, list(FEATURES))[:: 1 if is_upgraded else -1]
+    user, status = author.user, {"features": before}
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json=status)) as url:
+        user.settings["aggregators"] = [url]
+        await user.run_json("gas", "deposit", "1")
+        status["features"] = after
+        ran = await user.run("gas", "limit", "0.1")
+        assert (ran.exit_code, "also has 1 ETH" in " ".join(ran.output.split())) == (0, True), ran.output
+        await user.run_json("gas", "withdraw")
+        assert (await user.run_json("gas", "deposit", "1"))["balance"] == "1 ETH"
