@@ -38,6 +38,8 @@ class ServiceSources:
     list_schedules: Callable[[], Awaitable[Sequence[ScheduleOverview]]]
     read_progress: Callable[[Sequence[ExecutionId]], Awaitable[Sequence[Progress]]]
     tables: Mapping[ChainId, TableCheck]
+    refresh_schedule: Callable[[ScheduleOverview], Awaitable[ScheduleOverview]] | None = None
+    """Brings an entry of `list_schedules` up to date, if that list can be old."""
     schedules: Schedules | None = None
     renewals: RenewalAccounts | None = None
     initiators: Accounts | None = None

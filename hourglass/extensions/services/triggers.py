@@ -32,6 +32,8 @@ async def read_schedules(sources: ServiceSources, creator: Address, name: str) -
     own = [each for each in owned if (each.creator, each.workflow) == (creator, name)]
     own.reverse()  # Of the deleted schedules, the latest may have started a recent execution.
     own = sorted(own, key=lambda each: (not each.is_active, not each.balance_wei))[:MAX_SCHEDULES]
+    if sources.refresh_schedule is not None:
+        own = [await sources.refresh_schedule(listed) for listed in own]
     others = [
         each
         for each in owned

@@ -40,7 +40,7 @@ from hourglass.operations.releases.readiness import (
     read_agent_notes,
     read_quorums,
 )
-from hourglass.operations.schedules.owned import list_schedules
+from hourglass.operations.services.schedule_listing import ScheduleListing
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.records.progress import Progress, parse_progress
 from hourglass.settings.usage_errors import unknown_name_error
@@ -155,6 +155,7 @@ async def open_service_reader(chain: EvmChain, network: NetworkConfig) -> AsyncI
     # Like an aggregator with the default settings, it treats a delivery that is not reimbursed as blocked.
     deliveries = await open_deliveries(chain, network.chain, only_paid=None)
     schedules = await open_schedules(chain, network.chain)
+    listing = ScheduleListing(schedules)
     tables: dict[ChainId, TableCheck] = {chain.chain_id: partial(TableChecker().read, chain)}
     async with AsyncExitStack() as stack:
         destinations = {}
@@ -166,7 +167,8 @@ async def open_service_reader(chain: EvmChain, network: NetworkConfig) -> AsyncI
             tables[remote.chain_id] = remote.read_table
         sources = ServiceSources(
             chain=chain,
-            list_schedules=partial(list_schedules, schedules),
+            list_schedules=listing.list_all,
+            refresh_schedule=listing.refresh,
             read_progress=partial(_read_progress, network.aggregators),
             tables=tables,
             schedules=schedules,

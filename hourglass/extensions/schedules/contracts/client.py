@@ -303,6 +303,11 @@ class EvmSchedules(LogBasedSchedules):
             await self._lists.list_all_event_schedules(), for_events=True, is_fresh=True
         )
 
+    async def reread_overview(self, listed: ScheduleOverview) -> ScheduleOverview:
+        """Return the current state of one entry of `list_timed_overviews` or `list_event_overviews`."""
+        current = await self._read_all_overviews([listed.schedule], listed.is_for_events, is_fresh=True)
+        return current[0] if current else listed
+
     async def read_overviews(
         self, addresses: Sequence[Address], for_events: bool = False
     ) -> tuple[ScheduleOverview, ...]:
