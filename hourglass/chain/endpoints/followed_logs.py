@@ -8,11 +8,9 @@ its job falls back to its own query, which the endpoint filters by topic.
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Generic, Protocol, TypeVar
 
-from hourglass.chain.encoding.decoding import decode_chain_log
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.port import ChainLog
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, TopicFilter, matches_topics
 from hourglass.workflow.identifiers import Address, BlockNumber
 
@@ -24,27 +22,42 @@ LEFT_OUT_S = 3_600.0
 """Seconds for which a contract is left out after it was too busy, or after the endpoint refused a query."""
 
 
+class Log(Protocol):
+    """The fields by which a log is found."""
+
+    @property
+    def block(self) -> BlockNumber:
+        """The number of the log's block."""
+
+    @property
+    def topics(self) -> tuple[bytes, ...]:
+        """The log's topics."""
+
+
+L = TypeVar("L", bound=Log)
+
+
 @dataclass(slots=True)
-class _Emitter:
+class _Emitter(Generic[L]):
     asked_at: BlockNumber
     """The last block of the latest question."""
     first: BlockNumber | None = None
     """The first block whose logs are all known, or None until the watcher has finished its current step."""
     left_out_until: float = 0.0
     """An event loop time."""
-    logs: dict[BlockNumber, list[ChainLog]] = field(default_factory=dict)
+    logs: dict[BlockNumber, list[L]] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
-class FollowedLogs:
+class FollowedLogs(Generic[L]):
     """The latest logs of the contracts that jobs have asked about, up to the watcher's head."""
 
-    _emitters: dict[Address, _Emitter] = field(default_factory=dict)
+    _emitters: dict[Address, _Emitter[L]] = field(default_factory=dict)
     _head: BlockNumber | None = None
 
     def find(
         self, emitter: Address, topics: TopicFilter, first: BlockNumber, last: BlockNumber
-    ) -> list[ChainLog] | None:
+    ) -> list[L] | None:
         """Return the matching logs of a block range in order, or None if the endpoint must be asked."""
         if emitter not in self._emitters and len(self._emitters) >= MAX_ALTERNATIVES:
             return None
@@ -61,18 +74,18 @@ class FollowedLogs:
             return []
         return [address for address, known in self._emitters.items() if known.first is not None]
 
-    def record(self, asked: Sequence[Address], raw_logs: Mapping[Address, list[Any]]) -> None:
-        """Keep the logs of a response, by contract. `asked` is what `emitters_for` returned for its query."""
-        followed = [address for address in asked if address in self._emitters]
-        peaks = {address: _most_logs_in_a_block(raw_logs.get(address, [])) for address in followed}
+    def record(self, logs: Mapping[Address, Sequence[L]]) -> None:
+        """Keep a response's logs of each contract that `emitters_for` returned for its query."""
+        followed = [address for address in logs if address in self._emitters]
+        peaks = {address: _most_logs_in_a_block(logs[address]) for address in followed}
         total = 0
         for address in sorted(followed, key=peaks.__getitem__):
             total += peaks[address]
             if total > MAX_LOGS_PER_BLOCK:
                 self._leave_out(address)
                 continue
-            by_block: dict[BlockNumber, list[ChainLog]] = {}
-            for log in map(decode_chain_log, raw_logs.get(address, [])):
+            by_block: dict[BlockNumber, list[L]] = {}
+            for log in logs[address]:
                 by_block.setdefault(log.block, []).append(log)
             self._emitters[address].logs |= by_block
 
@@ -108,5 +121,5 @@ class FollowedLogs:
         )
 
 
-def _most_logs_in_a_block(raw_logs: list[Any]) -> int:
-    return max(Counter(log["blockNumber"] for log in raw_logs).values(), default=0)
+def _most_logs_in_a_block(logs: Sequence[Log]) -> int:
+    return max(Counter(log.block for log in logs).values(), default=0)

@@ -6,6 +6,7 @@ changes only with an event keeps its result meanwhile. At other times, as during
 
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
+from typing import Any
 
 from hourglass.chain.block import Block
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
@@ -32,7 +33,7 @@ class FollowedState:
     """The event loop time before which no newer block is expected."""
     trusts_logs: bool = True
     """False with an endpoint quorum, which does not cover the watcher's logs. A result then lasts one block."""
-    logs: FollowedLogs = field(default_factory=FollowedLogs)
+    logs: FollowedLogs[Any] = field(default_factory=FollowedLogs)
     _head: Block | None = None
     _views: dict[tuple[Address, bytes], tuple[tuple[Address, ...], bool]] = field(default_factory=dict)
     _results: BoundedCache[tuple[Address, bytes], tuple[Hashable, bytes | RevertedError]] = field(

@@ -207,7 +207,9 @@ class EventReader:
         by_contract: dict[Address, list[Any]] = {}
         for log in logs:
             by_contract.setdefault(Address.parse(log["address"]), []).append(log)
-        self.calls.followed.logs.record(emitters, by_contract)
+        self.calls.followed.logs.record(
+            {emitter: decoding.decode_chain_logs(by_contract.get(emitter, [])) for emitter in emitters}
+        )
         last_logs = self.calls.followed.last_logs
         for contract in by_contract.keys() & last_logs.keys():
             last_logs[contract] = max(last_logs[contract], int(by_contract[contract][-1]["blockNumber"], 16))
