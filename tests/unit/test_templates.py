@@ -1,6 +1,7 @@
 """Each template makes a project whose own tests pass, and whose code is clean."""
 
 import os
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -206,13 +207,14 @@ def test_the_keeper_fits_in_25_lines_and_is_the_one_in_the_chainlink_guide() -> 
 
 
 @pytest.mark.parametrize("template", templates())
-def test_only_a_project_whose_contracts_import_the_library_has_it(template: str, tmp_path: Path) -> None:
+def test_every_project_has_the_library_as_in_0_8_0(template: str, tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", template)
-    assert (folder / "lib").exists() == (template not in ("blank", "depeg-guard", "keeper"))
+    assert list((folder / "lib" / "hourglass").rglob("*.sol"))
 
 
 def test_an_unbuilt_contract_that_imports_the_missing_library_gets_the_command(tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", "keeper")
+    shutil.rmtree(folder / "lib")  # as in a project that 0.9.0 created
     with pytest.raises(ConfigError, match="has no Till: compile it"):
         compiled_contract(folder, "Till")
     (folder / "contracts" / "Till.sol").write_text('import {A} from "hourglass/consumers/A.sol";', "utf-8")

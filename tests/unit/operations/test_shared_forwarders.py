@@ -70,7 +70,7 @@ def subscription_of(folder: Path) -> list:
 async def test_the_forwarders_arguments_follow_from_its_phases(
     tmp_path, trigger, first, second, phases, age_s
 ):
-    write(tmp_path, trigger, first, second)
+    write(tmp_path, trigger, first, second, "rules: 2\n" + POLICY + FORWARDER)
     assert await errors_of(tmp_path) == []
     assert subscription_of(tmp_path)[4::2] == [phases, age_s]
 
