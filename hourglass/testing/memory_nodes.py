@@ -104,9 +104,7 @@ async def stop_nodes(network: NetworkState) -> None:
 
 
 def _chain_settings(network: NetworkState) -> dict[str, object]:
-    # The chain mines a block only for a transaction, so no confirmation would follow it.
-    own = {"poll_interval_s": POLL_S, "confirmations": 0}
-    return memory_chain_settings(network.chain.chain_id, network.chain.state_machine) | own
+    return memory_chain_settings(network.chain.chain_id, network.chain.state_machine, POLL_S)
 
 
 def _tracing_settings(network: NetworkState) -> dict[str, object] | None:
