@@ -146,11 +146,14 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.shorten_backoff(now)
         if tracked.can_halt_early(now):
             tracked.is_due, tracked.paid_from, tracked.progress.since = True, now, now
-        elif not tracked.is_due:
+            tracked.is_due_only_for_read = False
+        elif not tracked.is_due or tracked.is_due_only_for_read:
             if tracked.can_wait_for_deposit(now) and tracked.needs_update:
                 tracked.is_due, tracked.progress.since = True, max(now, tracked.paid_from)
-            elif now >= tracked.read_at + FEED_REFRESH_INTERVAL_S:
+                tracked.is_due_only_for_read = False
+            elif not tracked.is_due and now >= tracked.read_at + FEED_REFRESH_INTERVAL_S:
                 tracked.is_due, tracked.progress.since = True, now
+                tracked.is_due_only_for_read = True
         if tracked.is_due:
             self.wakeup.set()
 
@@ -190,6 +193,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
         before, awaits_leader, tracked.limited_at = tracked.stored, self._awaits_leader(tracked), None
+        tracked.is_due_only_for_read = False
         tracked.expire_previous(self.now)
         declined = await self._refresh_feed(tracked)
         due = tracked.sendable_keys()

@@ -60,6 +60,8 @@ class TrackedFeed:
     The flag stays set even if the price returns to its old level. Otherwise a fluctuating price would keep resetting
     the timer after which a backup aggregator takes over.
     """
+    is_due_only_for_read: bool = False
+    """True while only the regular read is due. If an update becomes due meanwhile, the turns begin again."""
     consumer: Consumer | None = None
     found: FeedPrices | None = None
     """The feed contract's state when it was last read or updated. None if this node does not update this feed."""
