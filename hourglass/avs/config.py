@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field, model_validator
 
+from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_built_in_addresses
 from hourglass.avs.values import AddressList, ApiUrl, BusUrl, Curve, Name, NonZeroAddress
 from hourglass.bus.server_settings import AUTHORITY
@@ -127,7 +128,7 @@ class AvsChain(TransactionsConfig, ConnectionConfig):
 class SourceChain(AvsChain):
     """The chain of the state machine."""
 
-    confirmations: int = Field(default=2, ge=0)
+    confirmations: int = Field(default=RECOMMENDED_CONFIRMATIONS, ge=0)
     """Number of confirmations that the invitation asks agents to wait for."""
     max_table_age_s: int = Field(default=MAX_TABLE_AGE_S, ge=0, le=MAX_TABLE_AGE_S)
     """Maximum age of an operator table with which the state machine starts a phase. 0 disables the limit."""

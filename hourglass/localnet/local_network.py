@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.membership.joined_settings import joined_agent_chain
 from hourglass.chain.config import OtherChainConfig, WatchedChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, default_min_stake
@@ -164,6 +165,8 @@ class NetworkPlan:
     """The interval between blocks once the network has started, in seconds. If the value is None, each transaction is
     mined immediately.
     """
+    has_joined_timing: bool = False
+    """If True, nodes poll and wait for confirmations as after `avs join`. A phase then needs `block_s`."""
     bus_port: int | None = None
     secured: bool = False
     """If True, the bus uses TLS, keys and permissions."""
@@ -369,8 +372,9 @@ def _build_agent(
     network: LocalNetwork, network_plan: NetworkPlan, plan: OperatorPlan, keys: OperatorSecrets
 ) -> LocalNode:
     folder = NodeFolder.make(network.folder, plan.name)
+    is_joined = network_plan.has_joined_timing
     settings: dict[str, Any] = {
-        "chain": _chain_settings(network),
+        "chain": _chain_addresses(network) | joined_agent_chain() if is_joined else _chain_settings(network),
         "bus": bus_settings(network.nats, agent_consumer_name(keys.account.address)),
         "journal": str(folder.node_path / "journal.sqlite"),
         "workflows": list(plan.workflows),
@@ -409,7 +413,7 @@ def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, acc
     if code_folders := _code_folders(plan):  # Earlier releases reject the setting, even if it is empty.
         console["projects"] = {str(network.deployment.admin.address): code_folders[0]}
     settings = {
-        "chain": _chain_settings(network),
+        "chain": _chain_addresses(network) if plan.has_joined_timing else _chain_settings(network),
         "bus": bus_settings(network.nats, aggregator_consumer_name(account.address)),
         "key": {"file": folder.write_secret("account.key", account.secret.hex())},
         "api": {"port": plan.api_port if number == 0 else 0},
@@ -459,7 +463,11 @@ def _network_settings(network: LocalNetwork, folder: NodeFolder) -> dict[str, An
 
 
 def _chain_settings(network: LocalNetwork) -> dict[str, Any]:
+    return _chain_addresses(network) | {"poll_interval_s": POLL_INTERVAL_S}
+
+
+def _chain_addresses(network: LocalNetwork) -> dict[str, Any]:
     mailbox = {} if network.mailbox is None else {"task_mailbox": str(network.mailbox)}
     reports = {} if network.second is None else {"reports": str(network.second.reports)}
     common = network.deployment.settings(network.chain_url, network.anvil.chain_id)
-    return common | mailbox | reports | {"poll_interval_s": POLL_INTERVAL_S}
+    return common | mailbox | reports

@@ -104,7 +104,9 @@ async def stop_nodes(network: NetworkState) -> None:
 
 
 def _chain_settings(network: NetworkState) -> dict[str, object]:
-    return memory_chain_settings(network.chain.chain_id, network.chain.state_machine, POLL_S)
+    # The chain mines a block only for a transaction, so no confirmation would follow it.
+    own = {"poll_interval_s": POLL_S, "confirmations": 0}
+    return memory_chain_settings(network.chain.chain_id, network.chain.state_machine) | own
 
 
 def _tracing_settings(network: NetworkState) -> dict[str, object] | None:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from agent.config import AgentConfig
 from agent.signer.signer import OperatorKeys
 from aggregator.config import AggregatorConfig
+from hourglass.avs.membership.joined_settings import joined_agent_chain
 from hourglass.certificate.certificates import EcdsaOperator
 from hourglass.certificate.operator_table import Operator
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
@@ -17,9 +18,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, Opera
 UNUSED_PATH = os.devnull
 
 
-def memory_chain_settings(
-    chain_id: ChainId, state_machine: Address, poll_interval_s: float = 1.0
-) -> dict[str, object]:
+def memory_chain_settings(chain_id: ChainId, state_machine: Address) -> dict[str, object]:
     """The `chain` settings for a chain in memory."""
     return {
         "rpc_url": "http://memory",
@@ -27,16 +26,17 @@ def memory_chain_settings(
         "state_machine": str(state_machine),
         "task_mailbox": str(MAILBOX),
         "deliveries": str(DELIVERIES),
-        "poll_interval_s": poll_interval_s,
     }
 
 
 def agent_settings(
     chain: Mapping[str, object], sets: Iterable[OperatorSetId], **overrides: object
 ) -> AgentConfig:
-    """Build the settings of an in-process agent in the given operator sets. Keyword arguments override the defaults."""
+    """Build the settings of an in-process agent in the given operator sets. They are those of `avs join`,
+    unless `chain` or a keyword argument states another value.
+    """
     defaults = {
-        "chain": chain,
+        "chain": joined_agent_chain() | dict(chain),
         "bus": {},
         "operator": str(ZERO_ADDRESS),
         "bls_key": {"keystore": UNUSED_PATH},

@@ -12,6 +12,7 @@ import pytest
 from e2e.test_templates import EFFECTS
 from e2e.test_tutorial import Terminal, wait_for_output
 from support.guides.pages import blocks
+from support.rig_settings import differences, listed, read_nodes
 from support.waiting import TIMEOUT_S
 
 from hourglass.chain.client import EvmChain
@@ -54,6 +55,8 @@ def test_a_new_guard_pauses_its_pool_under_a_real_networks_rules(tmp_path: Path)
         policy = json.loads((terminal.folder / "addresses.json").read_text())["31337"]["Policy"]
         terms = json.loads(terminal.run(f"hourglass policy show {policy} -o json"))
         assert terms["policy owner"] != terms["proposer"]
+        parties = (terminal.folder / ".hourglass/network.yaml").resolve().parents[1]
+        assert differences(read_nodes(parties)) == listed("Rehearsal")
     assert network.returncode == 0
     assert {path: path.read_bytes() for path in written} == written
     assert not (terminal.folder / ".hourglass").exists()

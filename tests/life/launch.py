@@ -29,7 +29,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 MINUTE, HOUR, DAY, WEEK = 60, 3_600, 86_400, 7 * 86_400
 GWEI, ETHER = 10**9, 10**18
 BLOCK_S = 12
-OPERATORS, AGGREGATORS, CONFIRMATIONS = 5, 2, 2
+OPERATORS, AGGREGATORS = 5, 2
 STAKE = 50 * ETHER
 OPERATOR_SET = OperatorSetId(Address(b"\xbb" * 20), 1)
 FEES = FeesConfig.model_validate(DEFAULT_FEES)

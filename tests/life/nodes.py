@@ -25,7 +25,7 @@ from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedu
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
 from hourglass.testing.mock_http import mock_egress
-from life.launch import AGGREGATORS, CONFIRMATIONS, OPERATOR_SET, OPERATORS, STAKE, WEEK
+from life.launch import AGGREGATORS, OPERATOR_SET, OPERATORS, STAKE, WEEK
 
 OPERATOR_KEYS = [
     OperatorKeys(derive_account(f"operator {number}").address, {OPERATOR_SET: derive_bls_key(number)}, {})
@@ -77,8 +77,8 @@ class Operator(Machine):
         super().__init__(world, f"operator {number}", self.keys.operator, 0.04 + 0.02 * number)
 
     async def run(self, bus):
-        service, settings = self.world.service, self.settings | {"confirmations": CONFIRMATIONS}
-        config = agent_settings(settings, [OPERATOR_SET], committed_to_judge=True)
+        service = self.world.service
+        config = agent_settings(self.settings, [OPERATOR_SET], committed_to_judge=True)
         egress = mock_egress(service.project.workflow.permissions, service.serve_http, {})
         performer = DirectPerformer(self.world.published, egress=egress)
         handlers = Handlers(performer, config.handler_timeout_s, releases=ApprovedReleases(performer))

@@ -5,12 +5,13 @@ from unittest.mock import patch
 
 import pytest
 
+from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.memory_settings import aggregator_settings
 from life.author import ACCOUNT
 from life.chain import now
-from life.launch import BLOCK_S, CONFIRMATIONS
+from life.launch import BLOCK_S
 from life.scenarios import actions_for_one_need, codes, demand, play, stay_awake, timed_keeper, until_keeper
 
 
@@ -45,7 +46,7 @@ def test_the_depeg_guard_pauses_two_blocks_after_its_event_is_confirmed():
         await stay_awake(world, 80)
         return (work.done_at - work.due_at) / BLOCK_S
 
-    assert play("depeg-guard", script, 84) == CONFIRMATIONS + 2
+    assert play("depeg-guard", script, 84) == RECOMMENDED_CONFIRMATIONS + 2
 
 
 def test_a_void_response_to_an_alarm_is_no_problem():

@@ -17,6 +17,7 @@ from aggregator import node as aggregator_node
 from aggregator.extensions.registry import aggregator_extensions
 from aggregator.status.stream_report import stream_metrics
 from hourglass import Context, Found, Workflow, found
+from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
@@ -240,7 +241,7 @@ def simulate(
     *,
     stakes: Sequence[int] = (20,) * 5,
     lists_rogue: bool = False,
-    confirmations: int = 0,
+    confirmations: int = RECOMMENDED_CONFIRMATIONS,
     is_committed: bool = False,
     lags: Sequence[int] = (),
 ) -> Run:

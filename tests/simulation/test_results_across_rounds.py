@@ -28,7 +28,6 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
     monkeypatch.setattr(Ledger.publish_table, "__defaults__", (0, BLOCK_S))
     monkeypatch.setattr(world, "BLOCK_S", float(BLOCK_S))
-    monkeypatch.setattr(world, "AGGREGATOR_TIMING", {})
 
 
 async def start(network: SimulatedNetwork) -> ExecutionId:

@@ -2,8 +2,9 @@
 
 import pytest
 
+from aggregator.config import PaceConfig
 from aggregator.sources.phases import PhaseSource
-from hourglass.devtools.simulator.network import AGGREGATOR_TIMING, BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import Plan
 from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended
 from hourglass.workflow.definition import PhaseDefinition
@@ -95,5 +96,5 @@ def test_failover_is_as_fast_as_both_aggregators_running_every_phase(
     monkeypatch.setattr(PhaseSource, "can_defer_to_leader", lambda *_: False)
     at_once = without_the_first_aggregator()
     assert len(shared) > 10
-    assert max(shared.values()) > AGGREGATOR_TIMING["turn_s"]  # there were turns to wait for
+    assert max(shared.values()) > PaceConfig().turn_s  # there were turns to wait for
     assert {phase for phase, seconds in shared.items() if seconds > at_once[phase] + BLOCK_S} == set()

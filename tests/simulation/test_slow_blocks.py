@@ -33,7 +33,6 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
     monkeypatch.setattr(Ledger.publish_table, "__defaults__", (0, BLOCK_S))
     monkeypatch.setattr(network, "BLOCK_S", float(BLOCK_S))
-    monkeypatch.setattr(network, "AGGREGATOR_TIMING", {})
 
 
 def test_aggregators_send_no_duplicates_with_slow_blocks_and_a_hidden_mempool(

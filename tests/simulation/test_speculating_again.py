@@ -33,10 +33,9 @@ Script = Callable[[SimulatedNetwork], Awaitable[None]]
 
 @pytest.fixture(autouse=True)
 def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Mine at Ethereum's pace, and let aggregators use their default timing."""
+    """Mine at Ethereum's pace."""
     monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
     monkeypatch.setattr(world, "BLOCK_S", float(BLOCK_S))
-    monkeypatch.setattr(world, "AGGREGATOR_TIMING", {})
 
 
 @pytest.fixture
@@ -73,14 +72,15 @@ def use_sequence(monkeypatch: pytest.MonkeyPatch, kinds: Sequence[str]) -> None:
     monkeypatch.setattr(signatures, "computed_result", lambda _name, *rest: expected("measure", *rest))
 
 
-def simulate(script: Script, seed: int = SEED, aggregators: int = 2) -> None:
+def simulate(script: Script, seed: int = SEED, aggregators: int = 2, **pace: float) -> None:
     async def started(network: SimulatedNetwork) -> None:
         for node in network.nodes:
             node.start()
         await asyncio.sleep(3 * BLOCK_S + 0.001)
         await script(network)
 
-    plan = Plan(operators=5, aggregators=aggregators, faults=frozenset())
+    settings = tuple((f"aggregator.pace.{name}", value) for name, value in pace.items())
+    plan = Plan(operators=5, aggregators=aggregators, faults=frozenset(), settings=settings)
     assert not run_scenario(plan, seed, started).violations
 
 
@@ -200,7 +200,6 @@ def test_absent_operator_is_waited_for_once_per_execution(
     monkeypatch: pytest.MonkeyPatch, pace: dict[str, float]
 ) -> None:
     use_sequence(monkeypatch, ["quick"] * 5)
-    monkeypatch.setattr(world, "AGGREGATOR_TIMING", pace)
 
     async def script(network: SimulatedNetwork) -> None:
         weights, loop = generate_stakes(network.plan, SEED), asyncio.get_running_loop()
@@ -213,7 +212,7 @@ def test_absent_operator_is_waited_for_once_per_execution(
         assert 3.0 <= loop.time() - started < 5.0, "one grace period"
         assert await blocks_of(network, execution) == [1, 1, 1, 1, 1]
 
-    simulate(script)
+    simulate(script, **pace)
 
 
 def test_transient_rejection_of_a_simulation_is_logged_and_costs_one_block(

@@ -219,7 +219,7 @@ async def execute_on_ethereum(scenario: Scenario, visit: Visit | None = None) ->
     epoch = ledger.head.timestamp - asyncio.get_running_loop().time()
     chain, hub = DistantChain(ledger, latency_s=0.08, epoch=epoch), MemoryHub()
     chain_settings = memory_chain_settings(chain.chain_id, chain.state_machine)
-    config = agent_settings(chain_settings | {"confirmations": MIN_CONFIRMATIONS}, sets)
+    config = agent_settings(chain_settings, sets)
     signer, deliveries = Signer(MemoryJournal(), keys), MemoryDeliveries(chain)
     signer.record_heartbeat(ledger.head.timestamp)
     secrets = dict.fromkeys(workflow.permissions.secrets, "key-1234")

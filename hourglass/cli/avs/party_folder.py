@@ -18,6 +18,7 @@ from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import MACHINE_ROLES
 from hourglass.avs.file_writing import SOURCE_ROLES, write_text
 from hourglass.avs.membership.invitation import Invitation
+from hourglass.avs.membership.joined_settings import joined_agent_chain
 from hourglass.avs.membership.joining import SIGNER_ADVICE
 from hourglass.avs.membership.roles import Role
 from hourglass.avs.networks import BUILT_IN
@@ -37,7 +38,6 @@ from hourglass.settings.loading import check_settings, load_settings, read_raw_s
 from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.usage_errors import file_errors, invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
 
 HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"
 ACCOUNT_HEADER = (
@@ -210,10 +210,7 @@ class OperatorFolder:
             "chain": {
                 "chain_id": source.chain_id,
                 **source.contracts.model_dump(include=AGENT_CONTRACTS, exclude_none=True),
-                # A reorg costs the operator, so on a public chain an invitation cannot lower the minimum.
-                "confirmations": max(
-                    invitation.confirmations, MIN_CONFIRMATIONS * (source.chain_id in BUILT_IN)
-                ),
+                **joined_agent_chain(invitation.confirmations, is_public=source.chain_id in BUILT_IN),
                 "eigenlayer": stake.eigenlayer.model_dump(include={"key_registrar", "cross_chain_registry"}),
             },
             "bus": bus_settings(self.path, invitation),

@@ -115,10 +115,19 @@ def throughput(
         Path | None,
         typer.Option(help="Directory in which to save each node's stack samples.", file_okay=False),
     ] = None,
+    block_time: Annotated[
+        int,
+        duration_option(
+            min=0,
+            whole=True,
+            help="Seconds between blocks, for nodes with the settings of `avs join`; 0 mines one block per "
+            "transaction. The version under --against must have this option too.",
+        ),
+    ] = 0,
     output: Output = Format.table,
 ) -> None:
     """Measure phases per second and CPU time per phase, using concurrent executions of three IMMEDIATE phases."""
-    options = operators, aggregators, executions, at_once, turns, against, stacks
+    options = operators, aggregators, executions, at_once, turns, against, stacks, block_time
     _show(output, "Throughput", "Running executions on a local network", "throughput", *options)
 
 

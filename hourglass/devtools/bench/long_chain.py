@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from aggregator.node import AggregatorNode, run
+from aggregator import node as aggregator_node
+from aggregator.node import AggregatorNode
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.account import Account
 from hourglass.common.keccak import keccak
@@ -120,7 +121,9 @@ async def run_aggregator_on_chain(
     """Start a production aggregator with no agents. It publishes requests for each open phase."""
     hub, ready = MemoryHub(), asyncio.get_running_loop().create_future()
     config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
-    running = asyncio.create_task(run(config, chain, MemoryBus(hub), account, ready.set_result))
+    running = asyncio.create_task(
+        aggregator_node.run(config, chain, MemoryBus(hub), account, ready.set_result)
+    )
     try:
         yield RunningAggregator(hub, await ready)
     finally:

@@ -148,17 +148,17 @@ def _as_json(block: Block) -> dict[str, str]:
 async def measure(hours: int) -> list[dict[str, Any]]:
     """Return one row per combination of idle node and block timing.
 
-    The nodes run production code with default settings, on virtual time. Their contract calls go to a local chain with
-    the real contracts. Block headers are simulated. These headers have no bloom filter, so a node must query the logs
-    of every block.
+    The nodes run production code with the settings of `avs join`, on virtual time. Their contract calls go to a local
+    chain with the real contracts. Block headers are simulated. These headers have no bloom filter, so a node must query
+    the logs of every block.
     """
-    async with start_bench_network({"echo": WORKFLOW}, 1) as (network, payer):
+    async with start_bench_network({"echo": WORKFLOW}, 1, has_joined_timing=True) as (network, payer):
         nodes = network.agents[0], network.aggregators[0]
         for node in nodes:
             await node.process.stop()
         agent_file, aggregator_file = (network.folder / node.name / "config.yaml" for node in nodes)
-        agent = _with_defaults(load_settings(agent_file, AgentConfig))
-        aggregator = _with_defaults(load_settings(aggregator_file, AggregatorConfig))
+        agent = _without_api(load_settings(agent_file, AgentConfig))
+        aggregator = _without_api(load_settings(aggregator_file, AggregatorConfig))
         # No alert fires, so the URL is only a placeholder. It points to the network's own local chain.
         alerting = aggregator.model_copy(update={"alerts": AlertsConfig(url=network.anvil.rpc_url)})
         plain, alerts = (
@@ -183,9 +183,8 @@ async def measure(hours: int) -> list[dict[str, Any]]:
         return rows
 
 
-def _with_defaults(config: Config) -> Config:
-    chain = config.chain.model_copy(update={"poll_interval_s": POLL_S})
-    return config.model_copy(update={"chain": chain, "api": None})
+def _without_api(config: Config) -> Config:
+    return config.model_copy(update={"api": None})
 
 
 async def _count_requests_per_day(run: NodeRunner, chain: EvmChain, endpoint: _Endpoint, seconds: int) -> int:

@@ -36,6 +36,7 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Digest, WorkflowId
 
 MACHINE = load_contract("WorkflowStateMachine")
+START_EVENT_TOPIC = "0x" + MACHINE.event_topic("WorkflowExecutionStarted").hex()
 END_EVENT_TOPICS = [
     "0x" + MACHINE.event_topic("WorkflowCompleted").hex(),
     "0x" + MACHINE.event_topic("WorkflowFailed").hex(),
@@ -118,6 +119,8 @@ class Network:
     cpu: Counter[str] = field(default_factory=Counter)
     activity_samples: Counter[tuple[str, str]] = field(default_factory=Counter)
     """Stack sample counts, by node role and activity category."""
+    delays_s: list[int] = field(default_factory=list)
+    """With a block time, the seconds from each execution's start to its end, beginning with the warm-up."""
     _completed: set[str] = field(default_factory=set)
     """The executions of all rounds, because one round's first log query returns the previous round's last block."""
     _log_block: str = "0x0"
@@ -168,6 +171,16 @@ class Network:
                 )
                 raise ChainError(Reason.TRANSACTION_FAILED, detail)
 
+    async def count_blocks(self) -> list[int]:
+        """Return the number of blocks from each execution's start to its end, in the order of the starts."""
+        blocks = []
+        for topic in (START_EVENT_TOPIC, END_EVENT_TOPICS[0]):
+            log_filter = {"address": self.started["state_machine"], "fromBlock": "0x0", "topics": [topic]}
+            logs = await self.rpc.request("eth_getLogs", log_filter)
+            blocks.append({log["topics"][1]: int(log["blockNumber"], 16) for log in logs})
+        starts, ends = blocks
+        return [ends[execution] - start for execution, start in starts.items()]
+
     async def _count_newly_completed(self) -> int:
         """Count the executions that no earlier call has counted. Raises ChainError if one has failed."""
         log_filter = {
@@ -205,6 +218,7 @@ async def measure(
     turns: int,
     against: Path | None,
     stacks: Path | None,
+    block_s: int = 0,
 ) -> list[dict[str, Any]]:
     """Return rows for throughput, CPU time per process role, and CPU time per activity category."""
     pairings: list[float] = []
@@ -216,7 +230,7 @@ async def measure(
             samples = (stacks or folder) / name.replace(" ", "-")
             samples.mkdir(parents=True, exist_ok=True)
             starting = _start_network(
-                name, python, f"{folder / 'steps.py'}:steps", operators, aggregators, samples
+                name, python, f"{folder / 'steps.py'}:steps", operators, aggregators, samples, block_s
             )
             networks.append(await stack.enter_async_context(starting))
         for network in networks:
@@ -226,15 +240,18 @@ async def measure(
         for turn in range(turns):
             for network in networks if turn % 2 else reversed(networks):
                 await network.measure_round(executions, at_once)
+        if block_s:
+            for network in networks:
+                network.delays_s = [blocks * block_s for blocks in await network.count_blocks()]
         return _build_result_rows(networks, operators, aggregators, statistics.median(pairings))
 
 
 @asynccontextmanager
 async def _start_network(
-    name: str, python: Path, spec: str, operators: int, aggregators: int, stacks: Path
+    name: str, python: Path, spec: str, operators: int, aggregators: int, stacks: Path, block_s: int
 ) -> AsyncIterator[Network]:
     process = await asyncio.create_subprocess_exec(
-        *(python, "-P", NETWORK_SCRIPT, spec, str(operators), str(aggregators)),
+        *(python, "-P", NETWORK_SCRIPT, spec, str(operators), str(aggregators), str(block_s)),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         env=os.environ | {"PYTHONPATH": str(PROFILER_DIR), "BENCH_STACKS": str(stacks)},
@@ -317,6 +334,10 @@ def _build_result_rows(
         row("phases per second", [network.phases / network.seconds for network in networks]),
         row("a pairing check (ms)", [pairing_ms] * len(networks), 2),
     ]
+    if networks[0].delays_s:
+        idle = [statistics.median(network.delays_s[:WARM_UP]) for network in networks]
+        loaded = [statistics.median(network.delays_s[WARM_UP:]) for network in networks]
+        rows += [row("an execution on idle nodes (s)", idle), row("an execution under this load (s)", loaded)]
     process_counts = {
         "aggregators": aggregators,
         "agents": operators,

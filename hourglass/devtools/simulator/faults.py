@@ -2,12 +2,13 @@
 
 import asyncio
 from dataclasses import replace
+from typing import Any
 
 from aggregator.admission.control import PERIOD_S
 from aggregator.admission.window import MIN_LIMIT, SEVERE_S
 from hourglass.devtools.simulator.consumers import ACCEPTING_CONSUMER, CONSUMER_CODE, REVERTING_CONSUMER
 from hourglass.devtools.simulator.crashes import CrashPoint
-from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork, operator_sets
 from hourglass.devtools.simulator.node import RESTART_S, SimulatedNode
 from hourglass.devtools.simulator.plan import (
     ECONOMIC_ATTACKS,
@@ -16,6 +17,7 @@ from hourglass.devtools.simulator.plan import (
     FaultKind,
     InjectedFault,
     choose_byzantine_operators,
+    choose_leaving_operator,
     generate_stakes,
 )
 from hourglass.testing.fakes.bus import Faults
@@ -25,6 +27,8 @@ MAX_DROP_RATE = 0.3
 MAX_DUPLICATE_RATE = 0.5
 DELAY_S = (0.2, 0.6)
 MAX_LAG_BLOCKS = 20
+MAX_FALLBACK_LAG_BLOCKS = 8
+"""A node tolerates a lag of five blocks, so a second endpoint is sometimes used and sometimes set aside."""
 FEE_SPIKE_FACTOR = 10
 MAX_HANDLER_DELAY_S = 30.0
 CLOCK_SKEWS_S = (-3_600.0, -5.0, 5.0, 50.0, 3_600.0)
@@ -116,6 +120,8 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             await set_during_fault(node.endpoint_faults, "stalls", True, False)
         case FaultKind.ENDPOINT_LAGS:
             await set_during_fault(node.endpoint_faults, "lag", 1 + int(MAX_LAG_BLOCKS * fault.force), 0)
+        case FaultKind.FAILOVER:
+            await _fail_over(world, fault)
         case FaultKind.REORG:
             _reorg(world, fault)
         case FaultKind.PROGRESS_UNDONE:
@@ -126,6 +132,8 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             latest = tables[chosen][-1]
             ledger.publish_table(chosen, latest.operators, latest.max_staleness_s)
             world.on_chain_changed("table")
+        case FaultKind.OPERATOR_LEAVES:
+            await _leave_and_join(world, fault)
         case FaultKind.TRANSACTIONS_DROPPED:
             await set_during_fault(ledger, "drop_transactions", True, False)
         case FaultKind.FEES_SPIKE:
@@ -190,11 +198,38 @@ def clear_faults(world: SimulatedNetwork) -> None:
 def _clear_node_faults(node: SimulatedNode) -> None:
     node.link.can_send = node.link.can_receive = True
     node.link.delay_s = (0.0, 0.0)
-    node.endpoint_faults.clear()
+    for faults in node.all_endpoint_faults:
+        faults.clear()
     node.disk.full = False
     node.handler_delay_s = node.clock_ahead_s = 0.0
     node.is_nondeterministic = False
     node.cancel_scheduled_crash()
+
+
+async def _fail_over(world: SimulatedNetwork, fault: InjectedFault) -> None:
+    pairs = [node.all_endpoint_faults for node in world.nodes if node.fallback_faults is not None]
+    if not pairs:
+        return
+    first, second = pairs[fault.target % len(pairs)]
+    first.failure_rate = fault.force
+    second.lag = 1 + fault.target % MAX_FALLBACK_LAG_BLOCKS
+    await asyncio.sleep(fault.lasts_s)
+    first.failure_rate = 0.0
+    second.lag = 0
+
+
+async def _leave_and_join(world: SimulatedNetwork, fault: InjectedFault) -> None:
+    leaving = choose_leaving_operator(world.plan, world.seed, generate_stakes(world.plan, world.seed))
+    if leaving is None:
+        return
+    operator_set = operator_sets()[fault.target % len(operator_sets())]
+    first = world.ledger.latest_block.state.tables[operator_set][0]
+    others: Any = [member for index, member in enumerate(first.operators) if index != leaving]
+    world.ledger.publish_table(operator_set, others, first.max_staleness_s)
+    world.on_chain_changed("table")
+    await asyncio.sleep(fault.lasts_s)
+    world.ledger.publish_table(operator_set, [*others, first.operators[leaving]], first.max_staleness_s)
+    world.on_chain_changed("table")
 
 
 def _reorg(world: SimulatedNetwork, fault: InjectedFault) -> None:
@@ -260,9 +295,11 @@ async def _crash_loop(world: SimulatedNetwork, lasts_s: float) -> None:
 async def _make_handlers_nondeterministic(world: SimulatedNetwork, lasts_s: float) -> None:
     weights = generate_stakes(world.plan, world.seed)
     byzantine = sum(weights[index] for index in choose_byzantine_operators(world.plan, world.seed, weights))
+    leaving = choose_leaving_operator(world.plan, world.seed, weights)
+    least_total = sum(weights) - (0 if leaving is None else weights[leaving])
     for node, weight in zip(world.agents, weights, strict=True):
         # Skip operators that form a quorum with the Byzantine operators: any result they sign would be certified.
-        node.is_nondeterministic = 3 * (weight + byzantine) < 2 * sum(weights)
+        node.is_nondeterministic = 3 * (weight + byzantine) < 2 * least_total
     await asyncio.sleep(lasts_s)
     for node in world.agents:
         node.is_nondeterministic = False

@@ -24,6 +24,7 @@ from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Call, CallContract, ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.chain.transactions.account import Account
@@ -49,15 +50,16 @@ from hourglass.devtools.simulator.destination_chain import (
     destination_consumers,
 )
 from hourglass.devtools.simulator.economic_attackers import EconomicAttackers
+from hourglass.devtools.simulator.endpoints import EndpointFaults, NodeEndpoints
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.devtools.simulator.node import (
     CrashableChain,
-    EndpointFaults,
     NodeRunner,
     SimulatedNode,
     SlowPerformer,
     Trace,
 )
+from hourglass.devtools.simulator.node_settings import choose_settings
 from hourglass.devtools.simulator.oracle.money import AggregatorRun
 from hourglass.devtools.simulator.paid_streams import PAID_STREAM_PROBABILITY, PaidStreams, Script
 from hourglass.devtools.simulator.plan import (
@@ -67,6 +69,7 @@ from hourglass.devtools.simulator.plan import (
     choose_byzantine_aggregators,
     choose_byzantine_operators,
     generate_stakes,
+    has_second_endpoint,
     seeded_random,
 )
 from hourglass.devtools.simulator.schedules import (
@@ -110,8 +113,6 @@ BLOCK_S = 2.0
 CHAIN_ID = ChainId(31_337)
 STATE_MACHINE = Address(b"\xaa" * 20)
 AVS = Address(b"\xbb" * 20)
-AGGREGATOR_TIMING = {"solicit_s": 2.0, "turn_s": 6.0, "resubmit_s": 3.0, "recall_s": 5.0}
-POLL_S = 2.0
 BACKUP_S = 15.0
 MAX_TASKS_PER_NODE = 300
 """The maximum number of asyncio tasks per node, averaged over all nodes. A higher number indicates that tasks are
@@ -392,6 +393,8 @@ class SimulatedNetwork:
         name, is_committed = f"agent {index}", _is_committed_to_judge(self.seed, index)
         if is_committed:
             self.checker.oracle.committed.add(keys.operator)
+        shipped = _agent_config(self.destination_chain is not None, is_committed)
+        config = choose_settings(shipped, self.plan, self.seed, name)
         adversary = None
         if is_byzantine:
             random = seeded_random(self.seed, f"lies of {name}")
@@ -411,7 +414,7 @@ class SimulatedNetwork:
                     self.tick_adversary is not None and self.tick_adversary.is_withheld(name, data)
                 ),
             )
-            chain = self._build_chain_client(node, life)
+            chain = self._build_chain_client(node, life, config.chain)
             journal = (
                 CrashableJournal(disk, life)
                 if is_byzantine
@@ -421,7 +424,6 @@ class SimulatedNetwork:
             performer = SlowPerformer(
                 {compiled.definition_hash: compiled.workflow for compiled in all_workflows()}, node
             )
-            config = _agent_config(self.destination_chain is not None, is_committed)
             handlers = Handlers(performer, config.handler_timeout_s)
             self.checker.oracle.attach_values[keys.operator] = handlers.keyed_ticks.attach_values
             connections = Connections(
@@ -444,6 +446,7 @@ class SimulatedNetwork:
 
     def _build_aggregator(self, index: int, submitter: Account, is_byzantine: bool) -> SimulatedNode:
         name = f"aggregator {index}"
+        config = choose_settings(_aggregator_config(), self.plan, self.seed, name)
         adversary = caller = None
         fee_records = MemoryStore()
         if is_byzantine:
@@ -468,7 +471,7 @@ class SimulatedNetwork:
             hook = honest_hook if adversary is None else adversary.tamper_with_message
             bus = CrashableBus(self.hub, link=node.link, process=life, outgoing_hook=hook)
             chain = self._build_chain_client(
-                node, life, None if adversary is None else adversary.tamper_with_call
+                node, life, config.chain, None if adversary is None else adversary.tamper_with_call
             )
             certified = AggregatorRun(submitter.address, self.now)
             if adversary is None:
@@ -512,7 +515,6 @@ class SimulatedNetwork:
                 if self.paid_streams is not None:
                     checks = self.paid_streams.table_checks(chain)
                     contracts = replace(contracts, table_checks=checks, covers=VaultCovers(chain))
-                config = _aggregator_config(tuple(AGGREGATOR_TIMING.items()))
                 try:
                     await aggregator_node.run(
                         config, chain, bus, submitter, ready, contracts, extensions=extensions
@@ -523,7 +525,11 @@ class SimulatedNetwork:
         return self._build_node(name, live, Disk(), is_byzantine)
 
     def _build_chain_client(
-        self, node: SimulatedNode, life: NodeRun, submits: Callable[[Call], Call] | None = None
+        self,
+        node: SimulatedNode,
+        life: NodeRun,
+        config: ChainConfig,
+        submits: Callable[[Call], Call] | None = None,
     ) -> CrashableChain:
         def clock() -> float:
             if node.clock_ahead_s:
@@ -532,14 +538,14 @@ class SimulatedNetwork:
 
         return CrashableChain(
             self.ledger,
-            endpoint_faults=node.endpoint_faults,
+            endpoints=NodeEndpoints(node.all_endpoint_faults, self.ledger, config, node.fault_exposure),
             process=life,
             own_clock=clock,
-            fault_exposure=node.fault_exposure,
             call_hook=submits,
         )
 
     def _build_node(self, name: str, live: NodeRunner, disk: Disk, is_byzantine: bool) -> SimulatedNode:
+        fallback = EndpointFaults(seeded_random(self.seed, f"fallback of {name}"))
         return SimulatedNode(
             name,
             live,
@@ -547,6 +553,7 @@ class SimulatedNetwork:
             self.trace,
             self.checker.report_violation,
             AGENT_CRASH_POINTS if name.startswith("agent") else AGGREGATOR_CRASH_POINTS,
+            fallback_faults=fallback if has_second_endpoint(self.plan, self.seed, name) else None,
             disk=disk,
             is_byzantine=is_byzantine,
         )
@@ -646,12 +653,12 @@ def _set_up_economic_attackers(services: SimulatedSchedules, seed: int) -> Econo
 
 @cache
 def _agent_config(reports: bool, is_committed: bool) -> AgentConfig:
-    chain = memory_chain_settings(CHAIN_ID, STATE_MACHINE, POLL_S)
+    chain = memory_chain_settings(CHAIN_ID, STATE_MACHINE)
     settings = agent_settings(chain | ({"reports": str(REPORTS)} if reports else {}), operator_sets())
     return settings.model_copy(update={"committed_to_judge": is_committed})
 
 
 @cache
-def _aggregator_config(pace: tuple[tuple[str, float], ...]) -> AggregatorConfig:
-    chain = memory_chain_settings(CHAIN_ID, STATE_MACHINE, POLL_S)
-    return aggregator_settings(chain, pace=dict(pace), tasks={"avss": [str(AVS)]})
+def _aggregator_config() -> AggregatorConfig:
+    chain = memory_chain_settings(CHAIN_ID, STATE_MACHINE)
+    return aggregator_settings(chain, tasks={"avss": [str(AVS)]})

@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from hashlib import sha256
-from random import Random
 from typing import Any
 
 from agent.performers.port import PerformerCall
@@ -13,8 +12,9 @@ from hourglass.chain.calls import Call
 from hourglass.chain.transactions.account import SigningAccount
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.devtools.simulator.crashes import CrashPoint, Disk, NodeRun
+from hourglass.devtools.simulator.endpoints import EndpointFaults, NodeEndpoints
 from hourglass.devtools.simulator.oracle.signatures import FaultExposure
-from hourglass.errors import ChainError, HandlerError
+from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link
@@ -58,23 +58,6 @@ def _format_detail(detail: object) -> str:
     return str(detail)
 
 
-@dataclass(slots=True)
-class EndpointFaults:
-    """The active faults of a node's RPC endpoint. They persist across node restarts."""
-
-    random: Random
-    failure_rate: float = 0.0
-    """The share of failing requests, from 0 to 1."""
-    stalls: bool = False
-    lag: int = 0
-    latency_s: float = 0.0
-    """The time that every request takes. It is a property of the endpoint, so `clear` keeps it."""
-
-    def clear(self) -> None:
-        """Remove all faults."""
-        self.failure_rate, self.stalls, self.lag = 0.0, False, 0
-
-
 RESTART_S = 1.0
 """Delay before a crashed node is restarted, unless the fault specifies a longer downtime."""
 
@@ -91,6 +74,8 @@ class SimulatedNode:
     trace: Trace
     on_unexpected_exit: Callable[[str], None]
     crash_points: tuple[CrashPoint, ...]
+    fallback_faults: EndpointFaults | None = None
+    """The faults of the node's second endpoint, or None if it has only one."""
     link: Link = field(default_factory=Link)
     disk: Disk = field(default_factory=Disk)
     is_byzantine: bool = False
@@ -117,6 +102,11 @@ class SimulatedNode:
         """True if the node's process is running."""
         return self._process is not None and self._process.alive
 
+    @property
+    def all_endpoint_faults(self) -> list[EndpointFaults]:
+        """The faults of each of the node's endpoints."""
+        return [faults for faults in (self.endpoint_faults, self.fallback_faults) if faults is not None]
+
     def start(self) -> None:
         """Start the node, unless it is already running or has been stopped permanently."""
         if self.is_alive or self._stopped:
@@ -124,7 +114,8 @@ class SimulatedNode:
         loop = asyncio.get_running_loop()
         if self.disk.restore_count:
             # The test register assumes that a node which starts without its journal has an up-to-date endpoint.
-            self.endpoint_faults.lag = 0
+            for faults in self.all_endpoint_faults:
+                faults.lag = 0
         self.trace.record("started", self.name)
         life = NodeRun(self._on_crash)
         self._process = life
@@ -183,22 +174,15 @@ class SimulatedNode:
         asyncio.get_running_loop().call_later(RESTART_S, self.start)
 
 
-REQUEST_TIMEOUT_S = 10.0
-LATENCY_S = 0.05
-SLOW_REQUEST_RATE = 0.25
-"""Fraction of RPC requests that are delayed. The rest return immediately, to keep the simulation fast."""
-
-
 @dataclass(slots=True, kw_only=True)
 class CrashableChain(MemoryChain):
     """A node's connection to the fake chain, with injected crashes and RPC faults. Each restart of the node creates a
     new connection.
     """
 
-    endpoint_faults: EndpointFaults
+    endpoints: NodeEndpoints
     process: NodeRun
     own_clock: Callable[[], float]
-    fault_exposure: FaultExposure
     call_hook: Callable[[Call], Call] | None = None
     """A Byzantine node's hook that replaces each outgoing transaction."""
 
@@ -211,20 +195,8 @@ class CrashableChain(MemoryChain):
 
     async def before_request(self, method: str) -> None:
         """Apply crash points and endpoint faults before each RPC request."""
-        wire = self.endpoint_faults
-        self.lag = wire.lag
         await self.process.pass_crash_point(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
-        if wire.lag or wire.stalls:
-            self.fault_exposure.slow_at = asyncio.get_running_loop().time()
-        if wire.stalls:
-            await asyncio.sleep(REQUEST_TIMEOUT_S)
-            raise ChainError(Reason.CHAIN_UNREACHABLE, "The simulated RPC request timed out.")
-        if wire.latency_s:
-            await asyncio.sleep(wire.latency_s)
-        if wire.random.random() < SLOW_REQUEST_RATE:
-            await asyncio.sleep(wire.random.uniform(0.0, LATENCY_S))
-        if wire.random.random() < wire.failure_rate:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, "The simulated RPC endpoint returned an error.")
+        self.lag = await self.endpoints.serve(method)
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Send a transaction. The node may crash before it learns that the transaction was accepted."""

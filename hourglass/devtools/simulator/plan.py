@@ -1,6 +1,6 @@
 """Derives a simulation's stakes, Byzantine nodes and fault schedule from its seed. Performs no I/O."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from hashlib import sha256
@@ -33,9 +33,13 @@ class FaultKind(Enum):
     ENDPOINT_FAILS = "a node's RPC endpoint returns errors"
     ENDPOINT_STALLS = "a node's RPC endpoint times out"
     ENDPOINT_LAGS = "a node's RPC endpoint lags behind the head block"
+    FAILOVER = "a node's first RPC endpoint fails at times, and its second lags"
     REORG = "a reorg replaces recent blocks"
     PROGRESS_UNDONE = "a reorg removes the block in which a phase completed"
     NEW_TABLE = "a new operator table is published for an operator set"
+    OPERATOR_LEAVES = (
+        "an operator leaves an operator set and joins it again, which changes the others' positions"
+    )
     TRANSACTIONS_DROPPED = "the mempool accepts transactions and then drops them"
     FEES_SPIKE = "the base fee rises tenfold"
     NONCE_TAKEN = "another program uses a nonce of an aggregator's account"
@@ -47,6 +51,7 @@ class FaultKind(Enum):
     BURST = "a burst of executions starts, and the aggregators must queue phases and shed ticks"
     OPERATOR_LIES = "Byzantine operators with less than a third of the stake send arbitrary messages"
     AGGREGATOR_LIES = "a Byzantine aggregator sends arbitrary requests, proposals and transactions"
+    OWN_SETTINGS = "in a third of the seeds, each node has its own timing settings and confirmations"
     SCHEDULES = "timed and event-driven schedules start additional executions"
     WORKLOADS = (
         "the creator and a third party start streams, keepers, watches, tasks, and triggered executions"
@@ -63,6 +68,7 @@ PERMANENT_FAULTS = frozenset(
     {
         FaultKind.OPERATOR_LIES,
         FaultKind.AGGREGATOR_LIES,
+        FaultKind.OWN_SETTINGS,
         FaultKind.SCHEDULES,
         FaultKind.WORKLOADS,
         FaultKind.TICK_RACES,
@@ -125,6 +131,8 @@ class Plan:
     fault_every_s: float = FAULT_EVERY_S
     other_chain: bool = False
     """If True, results are also delivered to a destination chain that is intermittently unavailable."""
+    settings: tuple[tuple[str, float], ...] = ()
+    """Values that a scenario needs instead of the shipped ones, under names such as `agent.chain.confirmations`."""
 
     def __post_init__(self) -> None:
         if self.operators < 1 or self.aggregators < 1 or self.phases < 1:
@@ -237,6 +245,24 @@ def choose_byzantine_operators(plan: Plan, seed: int, weights: Collection[int]) 
             chosen.add(index)
             byzantine_stake += weight
     return frozenset(chosen)
+
+
+def choose_leaving_operator(plan: Plan, seed: int, weights: Sequence[int]) -> int | None:
+    """Choose the operator that leaves at times. Without it, the Byzantine ones still hold under a third."""
+    if FaultKind.OPERATOR_LEAVES not in plan.faults:
+        return None
+    byzantine = choose_byzantine_operators(plan, seed, weights)
+    candidates = [
+        index
+        for index, weight in enumerate(weights)
+        if 3 * sum(weights[other] for other in byzantine - {index}) < sum(weights) - weight
+    ]
+    return seeded_random(seed, "leaving operator").choice(candidates) if candidates else None
+
+
+def has_second_endpoint(plan: Plan, seed: int, node: str) -> bool:
+    """Return True if the node with this name has two RPC endpoints. That is so for a third of the nodes."""
+    return FaultKind.FAILOVER in plan.faults and seeded_random(seed, f"endpoints of {node}").random() < 1 / 3
 
 
 def choose_byzantine_aggregators(plan: Plan, seed: int) -> frozenset[int]:

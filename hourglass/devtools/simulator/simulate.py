@@ -413,7 +413,8 @@ def _draw_latencies(world: SimulatedNetwork, random: Random) -> None:
     """Give each honest node its latencies. Byzantine nodes have none, so they can always be first."""
     for node in world.nodes:
         if not node.is_byzantine:
-            node.endpoint_faults.latency_s = random.choice(ENDPOINT_LATENCIES_S)
+            for faults in node.all_endpoint_faults:
+                faults.latency_s = random.choice(ENDPOINT_LATENCIES_S)
             delay_s = random.choice(BUS_LATENCIES_S)
             node.link.delay_s = delay_s, delay_s
 

@@ -45,8 +45,6 @@ from hourglass.testing.story import calldata
 from hourglass.testing.virtual_time import run_simulated
 
 BLOCK_S, RESTART_S = 12, 5
-CONFIRMATIONS = 2
-"""What an invitation recommends to agents on Ethereum and Sepolia."""
 FIRST_NEED_S = 60
 LATE_S = 300
 """The time after which a need counts as missed. It is the lifetime of the depeg guard's call."""
@@ -183,8 +181,8 @@ class Network:
         return signer
 
     async def _run_agent(self, signer: Signer, name: str) -> None:
-        service, settings = self.service, self._chain_settings(name) | {"confirmations": CONFIRMATIONS}
-        config = agent_settings(settings, [service.deployment.operator_set_id(SET)])
+        service = self.service
+        config = agent_settings(self._chain_settings(name), [service.deployment.operator_set_id(SET)])
         depegged_price = httpx.Response(200, json={"price": 0.9})
         egress = mock_egress(service.workflow.permissions, lambda _: depegged_price, {})
         performer = DirectPerformer({service.registered.definition_hash: service.workflow}, egress=egress)
