@@ -14,8 +14,10 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, TopicFilter, matches_topics
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-KEPT_BLOCKS = 128
-"""The number of blocks whose logs are kept. A contract that no job has asked about for as long is dropped."""
+KEPT_BLOCKS = 8
+"""The number of blocks whose logs are kept. A scan repeats four. One that is further behind sends its own query."""
+IDLE_BLOCKS = 128
+"""A contract is dropped if no job has asked about it for this many blocks."""
 MAX_LOGS_PER_BLOCK = 2_000
 """The most logs of all contracts together. Common plans refuse a response with more than 10,000."""
 LEFT_OUT_S = 3_600.0
@@ -92,13 +94,14 @@ class FollowedLogs(Generic[L]):
     def advance(self, head: BlockNumber) -> None:
         """Record that the watcher has read the logs up to this block."""
         self._head = head
-        oldest = BlockNumber(head - KEPT_BLOCKS)
+        oldest = BlockNumber(head - KEPT_BLOCKS + 1)
         for address, known in list(self._emitters.items()):
-            if known.asked_at < oldest:
+            if known.asked_at < head - IDLE_BLOCKS:
                 del self._emitters[address]
             elif known.first is not None:
                 known.first = max(known.first, oldest)
-                known.logs = {block: logs for block, logs in known.logs.items() if block >= oldest}
+                for block in [block for block in known.logs if block < oldest]:
+                    del known.logs[block]
             elif loop_time() >= known.left_out_until:
                 known.first = BlockNumber(head + 1)
 

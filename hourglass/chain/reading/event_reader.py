@@ -158,28 +158,32 @@ class EventReader:
         return self.calls.decode(convert, events.others.get(contract, []))
 
     async def _followed_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
-        key = first, last, len(self._others), *self.calls.followed.logs.emitters_for(last)
-        return await self._events.read(key, partial(self._read_events_in_range, first, last))
+        emitters = self.calls.followed.logs.emitters_for(last)
+        key = first, last, len(self._others), *emitters
+        return await self._events.read(key, partial(self._read_events_in_range, first, last, emitters))
 
     async def _followed_events_in_block(self, block: Block) -> FollowedEvents:
-        key = block.hash, len(self._others), *self.calls.followed.logs.emitters_for(block.number)
-        return await self._events.read(key, partial(self._read_events_in_block, block))
+        emitters = self.calls.followed.logs.emitters_for(block.number)
+        key = block.hash, len(self._others), *emitters
+        return await self._events.read(key, partial(self._read_events_in_block, block, emitters))
 
-    async def _read_events_in_range(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
-        split = partial(self._split_by_contract, self.calls.followed.logs.emitters_for(last))
-        logs = await self._request_logs({"fromBlock": hex(first), "toBlock": hex(last)}, last)
+    async def _read_events_in_range(
+        self, first: BlockNumber, last: BlockNumber, emitters: list[Address]
+    ) -> FollowedEvents:
+        followed = self._followed_contracts(last, emitters)
+        logs = await self._request_logs({"fromBlock": hex(first), "toBlock": hex(last)}, followed)
+        split = partial(self._split_by_contract, emitters)
         return self.calls.decode(partial(self._check_blooms_and_decode, split), logs)
 
-    def _followed_contracts(self, last: BlockNumber) -> list[Address]:
+    def _followed_contracts(self, last: BlockNumber, emitters: list[Address]) -> list[Address]:
         """Return the contracts whose logs are read up to this block, with those that shared views and logs need."""
         shared = self.calls.followed
         is_recent = shared.first_block is not None and last >= shared.first_block
         sources = shared.last_logs if is_recent else ()
-        emitters = shared.logs.emitters_for(last)
         return list(dict.fromkeys((self.calls.state_machine, *self._others, *sources, *emitters)))
 
-    async def _request_logs(self, block_filter: dict[str, str], last: BlockNumber) -> Any:
-        followed = list(map(str, self._followed_contracts(last)))
+    async def _request_logs(self, block_filter: dict[str, str], contracts: list[Address]) -> Any:
+        followed = list(map(str, contracts))
         return await self._get_logs(
             {"address": followed if len(followed) > 1 else followed[0], **block_filter}
         )
@@ -189,19 +193,18 @@ class EventReader:
             self.scans.request(self, query) if self.scans else self.calls.request("eth_getLogs", query)
         )
 
-    async def _read_events_in_block(self, block: Block) -> FollowedEvents:
-        followed = self._followed_contracts(block.number)
+    async def _read_events_in_block(self, block: Block, emitters: list[Address]) -> FollowedEvents:
+        followed = self._followed_contracts(block.number, emitters)
         may_have = any(may_have_events(block.log_bloom, address) for address in followed)
         # An empty filter may also be a missing one, so it counts only in a block without transactions.
         is_empty = block.gas_limit and not block.gas_used and self._blooms_are_reliable is not False
         if not may_have and (is_empty or (self._blooms_are_reliable and block.log_bloom)):
             self._ruled_out[hex(block.number)] = block.log_bloom
             return FollowedEvents((), {})
-        split = partial(self._split_by_contract, self.calls.followed.logs.emitters_for(block.number))
-        logs = await self._request_logs({"blockHash": "0x" + block.hash.hex()}, block.number)
+        logs = await self._request_logs({"blockHash": "0x" + block.hash.hex()}, followed)
         if logs and self._blooms_are_reliable is not False:
             self._blooms_are_reliable = may_have
-        return self.calls.decode(split, logs)
+        return self.calls.decode(partial(self._split_by_contract, emitters), logs)
 
     def _split_by_contract(self, emitters: list[Address], logs: list[Any]) -> FollowedEvents:
         by_contract: dict[Address, list[Any]] = {}

@@ -9,7 +9,7 @@ from support.chain.log_node import HEAD, MACHINE, LogNode
 from aggregator.extensions.schedules.jobs.starts import REORG_WINDOW
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.followed_logs import KEPT_BLOCKS, MAX_LOGS_PER_BLOCK
+from hourglass.chain.endpoints.followed_logs import IDLE_BLOCKS, KEPT_BLOCKS, MAX_LOGS_PER_BLOCK
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.events.watcher import HeadAdvanced, watch
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
@@ -170,6 +170,17 @@ def test_a_busy_contract_slows_only_its_own_schedule_and_loses_no_event():
     simulate(test, 2)
 
 
+def test_only_the_latest_blocks_of_a_contracts_logs_stay_in_memory():
+    async def test(aggregator, schedule):
+        for _ in range(3 * KEPT_BLOCKS):
+            aggregator.emit(schedule, OTHER, 10)
+            await aggregator.mine()
+        kept = aggregator.chain.followed.logs._emitters[schedule.emitter].logs
+        assert sum(map(len, kept.values())) == 10 * KEPT_BLOCKS
+
+    simulate(test)
+
+
 def test_an_endpoint_that_refuses_more_contracts_is_asked_for_each_schedule():
     async def test(aggregator, schedule):
         aggregator.node.most_addresses = 1
@@ -187,7 +198,7 @@ def test_an_endpoint_that_refuses_more_contracts_is_asked_for_each_schedule():
 def test_the_contract_of_a_closed_schedule_leaves_the_query():
     async def test(aggregator, schedule):
         aggregator.schedules = []
-        await aggregator.mine(KEPT_BLOCKS + 1)
+        await aggregator.mine(IDLE_BLOCKS + 1)
         aggregator.emit(schedule)
         await aggregator.mine()
         assert aggregator.node.returned == 0
