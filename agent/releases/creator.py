@@ -282,15 +282,17 @@ class AnnouncementFollower:
 
     async def run(self) -> None:
         """Poll the chain until cancelled."""
+        failures = 0
         while True:
+            failures += 1
             async with self.state.reporting("cannot read a creator's announcements"):
                 await self._read_announcements()
+                failures = 0
             if self.state.has_read:
-                await asyncio.sleep(seconds_to_next_read(loop_time(), self._interval_s))
+                await asyncio.sleep(seconds_to_next_read(loop_time(), self._interval_s, failures))
             else:
-                await asyncio.sleep(
-                    self.state.shared.poll_interval_s
-                )  # Until then, the creator's work is refused.
+                # Until the first read, the creator's work is refused.
+                await asyncio.sleep(self.state.shared.poll_interval_s)
 
     @property
     def _interval_s(self) -> float:

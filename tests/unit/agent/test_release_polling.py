@@ -2,11 +2,13 @@
 
 import asyncio
 from collections import Counter
+from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 
 import pytest
 
 from agent.releases.config import ReleasesConfig
+from agent.releases.creator import AnnouncementFollower
 from agent.releases.polling import announcement_interval_s, seconds_to_next_read
 from hourglass.chain.contracts.releases import EvmReleases
 from hourglass.chain.loop_time import loop_time
@@ -96,6 +98,34 @@ def test_an_agent_that_polls_the_chain_slowly_still_reads_every_two_minutes(chai
 def test_an_interval_that_the_operator_has_set_is_kept(interval_s):
     requests, noticed_s = follow(settings(3, poll_interval_s=interval_s), Endpoint())
     assert (requests["batch"], noticed_s <= interval_s + 1) == (HOUR_S // interval_s, True)
+
+
+@pytest.mark.parametrize(
+    ("fails_until_s", "expected"),
+    [(241, [0, 120, 240, 245, 360, 480]), (400, [0, 120, 240, 245, 255, 300, 360, 480])],
+)
+def test_a_failed_read_is_soon_repeated_but_an_outage_adds_only_three_requests(fails_until_s, expected):
+    reads = []
+
+    class Follower(AnnouncementFollower):
+        async def _read_announcements(self):
+            reads.append(round(loop_time()))
+            if 240 <= reads[-1] < fails_until_s:
+                raise ChainError(Reason.CHAIN_UNREACHABLE)
+
+    @asynccontextmanager
+    async def reporting(_event):
+        with suppress(ChainError):
+            yield
+
+    async def main():
+        sources = SimpleNamespace(poll_interval_s=1.0)
+        state = SimpleNamespace(shared=settings(1), sources=sources, has_read=True, reporting=reporting)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(Follower(state).run(), 500)
+
+    run_simulated(main, 0)
+    assert reads == expected
 
 
 def test_an_endpoint_that_refuses_the_batch_still_shows_every_announcement():
