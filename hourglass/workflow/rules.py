@@ -24,7 +24,7 @@ ADDED_BY: dict[Rules, tuple[str, ...]] = {
         "With a new forwarder, a timer's call expires 5 minutes after its phase's timeout, instead of 30.",
     ),
 }
-"""What each version adds to the one before it, in sentences for authors."""
+"""The additions of each version to the one before it, in sentences for authors."""
 
 
 @dataclass(slots=True)

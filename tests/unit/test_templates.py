@@ -209,7 +209,7 @@ def test_the_keeper_fits_in_25_lines_and_is_the_one_in_the_chainlink_guide() -> 
 @pytest.mark.parametrize("template", templates())
 def test_every_project_has_the_library_as_in_0_8_0(template: str, tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", template)
-    assert list((folder / "lib" / "hourglass").rglob("*.sol"))
+    assert (folder / "lib/hourglass/src/consumers/GuardedConsumer.sol").is_file()
 
 
 def test_an_unbuilt_contract_that_imports_the_missing_library_gets_the_command(tmp_path: Path) -> None:

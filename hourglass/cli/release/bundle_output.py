@@ -36,14 +36,13 @@ def bundle_fields(bundle: Bundle) -> dict[str, Any]:
         {"path": path, "size": len(content), "sha256": hashlib.sha256(content).hexdigest()}
         for path, content in bundle.files.items()
     ]
+    manifest = asdict(bundle.manifest)
+    del manifest["rules"]  # `release verify` uses that key for the version whose build rules match.
     return {
         "digest": f"0x{bundle.digest.hex()}",
         "size": len(bundle.data),
-        # `release verify` uses the key `rules` for the version whose build rules match.
-        **{
-            "project_rules" if name == "rules" else name: value
-            for name, value in asdict(bundle.manifest).items()
-        },
+        **manifest,
+        "project_rules": bundle.manifest.rules,
         "files": files,
     }
 

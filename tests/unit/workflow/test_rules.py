@@ -176,10 +176,9 @@ async def test_validate_names_what_an_older_project_lacks_without_a_warning(tmp_
 
 
 @pytest.mark.parametrize("template", templates())
-def test_a_new_project_states_the_latest_rules_and_has_the_solidity_library(tmp_path, template):
+def test_a_new_project_states_the_latest_rules(tmp_path, template):
     write_project(tmp_path / "service", template)
     assert read_rules(tmp_path / "service") is LATEST_RULES
-    assert (tmp_path / "service/lib/hourglass/src/consumers/GuardedConsumer.sol").is_file()
 
 
 @pytest.mark.parametrize(
