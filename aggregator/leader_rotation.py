@@ -28,7 +28,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import preceding_aggregators
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from messages.subjects import VERB_OF
-from messages.types import Attestation
+from messages.types import Attestation, Refusal
 
 BLOCKS_PER_TURN = 2
 """Minimum length of a leader's turn, in blocks.
@@ -377,7 +377,7 @@ MAX_TRACKED_PHASES = 4_096
 Ended phases count toward the limit, because they stay monitored for late responses.
 """
 
-ATTESTATION_VERB = VERB_OF[Attestation]
+ATTESTATION_VERB, REFUSAL_VERB = VERB_OF[Attestation], VERB_OF[Refusal]
 
 
 @dataclass(slots=True)
@@ -456,6 +456,8 @@ class FailoverTracker:
         default_factory=lambda: BoundedCache(MAX_TRACKED_PHASES)
     )
     """The tracked phases, keyed by the part of the bus subject that identifies a phase."""
+    _refused: BoundedCache[str, bool] = field(default_factory=lambda: BoundedCache(MAX_TRACKED_PHASES))
+    """The phases for which an operator has sent a refusal, which can arrive before this node sees the phase start."""
     _last_active_at: dict[Address, float] = field(default_factory=dict)
     """The time of the latest sign of activity from each aggregator."""
 
@@ -483,24 +485,30 @@ class FailoverTracker:
         """Start tracking a phase that another aggregator leads."""
         self._phases[_subject_key(slot)] = _TrackedPhase(leader)
 
-    def take_over(self, slot: ObservationSlot) -> float | None:
+    def take_over(self, slot: ObservationSlot, seen_at: float, now: float) -> float:
         """Stop monitoring a phase, because this node now runs the phase itself.
 
-        Returns the time of the latest operator signature for the phase, or None if there was none.
+        Returns the seconds for which the preceding aggregators could have submitted. They could not while operators
+        only refused, as these do until the phase's start has its confirmations.
         """
-        tracked = self._phases.pop(_subject_key(slot), None)
-        return None if tracked is None else tracked.signed_at
+        key = _subject_key(slot)
+        tracked, was_refused = self._phases.pop(key, None), self._refused.pop(key, False)
+        if tracked is not None and tracked.signed_at is not None:
+            return now - tracked.signed_at
+        return 0.0 if was_refused else now - seen_at
 
     def observe_response(self, subject: str, now: float) -> bool:
         """Return True if a response with this subject belongs to a tracked phase, and record the leader's activity.
 
         Operators respond only to requests, so a response shows that the phase's leader is alive.
         """
-        if not self._phases:
-            return False
         verb, _, phase = subject.partition(".")
-        tracked = self._phases.get(".".join(phase.split(".")[1:3]))
-        if tracked is None:
+        if not self._phases and verb != REFUSAL_VERB:
+            return False
+        key = ".".join(phase.split(".")[1:3])
+        if verb == REFUSAL_VERB:
+            self._refused[key] = True
+        if (tracked := self._phases.get(key)) is None:
             return False
         self._last_active_at[tracked.leader] = now
         if verb == ATTESTATION_VERB:

@@ -86,8 +86,10 @@ class Proposer:
 
         A proposal requires enough observations, or a complete tick series.
         """
-        if responses.slot.tick:
-            # Otherwise a tick's leader would skip round 0 if the handlers outlast it, and leave the tick to a backup.
+        is_observing = responses.agreement is AgreementMode.OBSERVATIONS
+        if responses.slot.tick or (is_observing and not self._leader_rounds.terms.delay_s):
+            # Otherwise a leader would skip round 0 if the confirmations or the handlers outlast it. A tick would be
+            # left to a backup, and a phase would wait for the leader's next round.
             self._leader_rounds.begin_at(responses.current_round(now, clock))
         match responses.agreement:
             case AgreementMode.HANDLER:

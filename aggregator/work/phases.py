@@ -350,13 +350,7 @@ class PhaseWork(Work[OpenAttempt]):
     async def process_item(self, attempt: OpenAttempt) -> None:
         """Read the attempt's parameters and run its session until the attempt closes."""
         slot, now = attempt.work.slot, self.now
-        signed_at = self.failover.take_over(slot)
-        # The preceding aggregators could have submitted at any time since operators signed for them.
-        waited_s = (
-            now - (attempt.progress.since if signed_at is None else signed_at)
-            if attempt.predecessors
-            else 0.0
-        )
+        waited_s = self.failover.take_over(slot, attempt.progress.since, now)
         is_backup, attempt.predecessors = bool(attempt.predecessors), ()
         ticket = attempt.ticket = PhaseTicket(attempt.work, self.turns.pace)
         spans = AttemptSpans.start(self.edges.tracer, slot)
@@ -372,7 +366,9 @@ class PhaseWork(Work[OpenAttempt]):
                 if terms is None:
                     terms = await retry_forever(partial(self.source.read_context, attempt.work), **log_fields)
             absent = self.edges.proofs.non_responders_in_execution(slot.execution_id)
-            terms = replace(terms, delay_s=waited_s, absent_before=absent, admitted_for=ticket.owner)
+            terms = replace(
+                terms, delay_s=waited_s * is_backup, absent_before=absent, admitted_for=ticket.owner
+            )
             session = PhaseSession(terms, self.turns.pace)
             if ticket.claim is not None:
                 session.places.add(WHOLE_PHASE, ticket.claim)

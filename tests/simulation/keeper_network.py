@@ -17,7 +17,6 @@ from aggregator import node as aggregator_node
 from aggregator.extensions.registry import aggregator_extensions
 from aggregator.status.stream_report import stream_metrics
 from hourglass import Context, Found, Workflow, found
-from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
@@ -102,7 +101,8 @@ class Run:
     workflow: Workflow
     rogue: Account
     """An aggregator's account that no node uses."""
-    confirmations: int
+    confirmations: int | None
+    """None for those of a joined agent."""
     is_committed: bool = False
     signers: list[tuple[MemoryJournal, OperatorKeys]] = field(default_factory=list)
     bus: Any = None
@@ -199,9 +199,9 @@ class Run:
         network = self.network
         chain = network._endpoint()
         settings = memory_chain_settings(chain.chain_id, chain.state_machine)
-        config = agent_settings(
-            settings | {"confirmations": self.confirmations}, [SET], committed_to_judge=self.is_committed
-        )
+        if self.confirmations is not None:
+            settings["confirmations"] = self.confirmations
+        config = agent_settings(settings, [SET], committed_to_judge=self.is_committed)
         performer = DirectPerformer({definition_hash(served.compile()): served})
         connections = Connections(
             chain,
@@ -241,7 +241,7 @@ def simulate(
     *,
     stakes: Sequence[int] = (20,) * 5,
     lists_rogue: bool = False,
-    confirmations: int = RECOMMENDED_CONFIRMATIONS,
+    confirmations: int | None = None,
     is_committed: bool = False,
     lags: Sequence[int] = (),
 ) -> Run:

@@ -44,6 +44,7 @@ from hourglass.testing.virtual_time import VirtualTimeLoop
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 from hourglass.workflow.streams.latest import StreamValue
+from messages.subjects import STREAMS
 from messages.wire import decode
 
 CORE = ContextVar("core", default=None)
@@ -113,7 +114,9 @@ class QueuedBus(MemoryBus):
 
     @asynccontextmanager
     async def subscribe(self, stream, durable, subjects, notes=dict, only=None):
-        _, queue, arrived = self.network.consumers.setdefault(durable, (subjects, deque(), asyncio.Event()))
+        (stored,) = (spec.subjects for spec in STREAMS if spec.name == stream)
+        consumer = (stored, subjects), deque(), asyncio.Event()
+        _, queue, arrived = self.network.consumers.setdefault(durable, consumer)
         connected_at, core = asyncio.get_running_loop().time(), self.core
 
         async def deliveries():
@@ -226,8 +229,8 @@ class LoadedNetwork:
         if verb == "tick":
             tick = (message := decode(data)).certified
             self.counts.setdefault(message.slot, {})[tick.tick] = StreamValue.decode(tick.value).count
-        for subjects, queue, arrived in self.consumers.values():
-            if subject_matches_any(subjects, subject):
+        for filters, queue, arrived in self.consumers.values():
+            if all(subject_matches_any(subjects, subject) for subjects in filters):
                 queue.append((subject, data, self.loop.time()))
                 arrived.set()
 

@@ -14,6 +14,7 @@ from typing import Any
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams
+from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.acceptance import TableCheck
@@ -30,7 +31,7 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import ChainId
 
 BLOCK_S = 12
-WARM_UP_S = BLOCK_S + 7
+WARM_UP_S = (1 + RECOMMENDED_CONFIRMATIONS) * BLOCK_S + 7
 
 
 @dataclass(frozen=True, slots=True)
