@@ -29,6 +29,7 @@ from hourglass.devtools.bench.distant_network import DistantChain
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.bench.memory import AcceptAllBackend
 from hourglass.localnet.node_files import operator_keys
+from hourglass.testing import memory_settings
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
@@ -139,6 +140,11 @@ class QueuedBus(MemoryBus):
         yield deliveries()
 
 
+def confirming_s(block_s=4):
+    """Return the time for which this test's agents wait after an execution's start."""
+    return memory_settings.joined_agent_chain()["confirmations"] * block_s
+
+
 def account(label):
     secret = keccak(label.encode())
     return Account(address_of(secret), secret)
@@ -223,6 +229,10 @@ class LoadedNetwork:
     async def next_block(self):
         """Wait until the nodes can have seen the next block."""
         await asyncio.sleep(self.ledger.head.timestamp + self.block_s - self.now + 0.001)
+
+    async def wait_for_confirmations(self):
+        """Let as much time pass as agents wait after an execution's start."""
+        await asyncio.sleep(confirming_s(self.block_s))
 
     def store(self, subject, data):
         self.sent[verb := subject.partition(".")[0]] += 1

@@ -19,6 +19,9 @@ from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted, Wo
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
+# The scripts time their faults by the blocks after an execution's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 BLOCK_S = 12
 AGREE_THEN_ACT = 1
 """The seed whose first execution is of a workflow that agrees on a value and acts on it, in a phase each."""

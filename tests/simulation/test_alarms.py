@@ -35,6 +35,9 @@ from messages.subjects import subject_of
 from messages.types import Attestation, Refusal, SeriesProposal, TickCertificate, proposal_signing_digest
 from messages.wire import encode
 
+# The scripts name ticks and times from the stream's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 STALLED, NOT_CLEARED = "HourglassStreamStalled", "HourglassAlarmNotCleared"
 
 

@@ -37,6 +37,9 @@ from messages.subjects import RESPONSES, subject_of
 from messages.types import Attestation, Proposal, SeriesProposal, TickCertificate, proposal_signing_digest
 from messages.wire import decode, encode
 
+# The scripts name ticks and times from the stream's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 STREAM = {"operator_set": 1, "threshold": "66.67%", "timeout": "1d", "interval": "1s", "keep": "latest"}
 SERIES = {"operator_set": 1, "threshold": "66.67%", "timeout": 330, "interval": 6, "updates": 50}
 TICKS = range(3, 9)

@@ -16,6 +16,9 @@ from hourglass.operations.releases.history import short_digest
 from hourglass.workflow.release import with_release
 from tests.simulation.keeper_network import QUORUM, Run, keeper, now, simulate
 
+# The scripts name ticks and times from the stream's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 
 def monitor(read: Callable[[], int] = lambda: 0, verdict: int = 1) -> Workflow:
     workflow = Workflow("monitor")

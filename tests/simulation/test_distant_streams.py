@@ -90,6 +90,7 @@ def test_a_handler_that_reads_the_chain_gets_the_latest_block() -> None:
     run(script, served=workflow)
 
 
+@pytest.mark.usefixtures("no_confirmations")
 def test_count_includes_every_value_when_the_handler_is_slow() -> None:
     async def script(network: DistantNetwork) -> None:
         assert min(await network.measure(10)) > 1_000
@@ -197,6 +198,7 @@ def test_stored_certificates_do_not_revive_a_cancelled_stream() -> None:
     run(script, age_s=6 * 86_400)
 
 
+@pytest.mark.usefixtures("no_confirmations")
 def test_nodes_give_all_but_the_first_tick_messages_of_a_stream_a_ttl() -> None:
     async def script(network: DistantNetwork) -> None:
         await network.measure(3)

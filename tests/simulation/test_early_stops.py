@@ -11,6 +11,9 @@ from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.streams.series import TickValue
 
+# The scripts name ticks and times from the stream's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 STAKES = [(2, 22, 22, 22, 32), (33, 12, 11, 11, 33)]
 
 

@@ -38,6 +38,9 @@ from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.decimals import scale_items
 from messages.types import Observation
 
+# The scripts name ticks and times from the stream's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 STAKES = {33: (33, 17, 17, 17, 16), 34: (34, 17, 16, 17, 16), 60: (60, 10, 10, 10, 10)}
 TRUE = {"ETH": 5_000, "BTC": 9}
 TICKS = range(3, 7)

@@ -99,6 +99,7 @@ def test_a_working_watcher_moves_only_to_a_trusted_version(
     assert statuses(simulate(keeper(list, is_scheduled=True), 130, script))[0] == expected
 
 
+@pytest.mark.usefixtures("no_confirmations")
 def test_a_stalled_stream_is_replaced_by_the_renewal_account_and_its_alert_ends() -> None:
     ticker = Workflow("ticker")
 

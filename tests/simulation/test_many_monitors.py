@@ -57,7 +57,9 @@ def test_monitors_share_two_requests_per_block_and_miss_no_tick(reads_chain: boo
         assert set(requests) <= {"head", "block", "logs_matching"}
         assert requests.total() <= 2 * blocks + 1, "and at most one for the journal's heartbeat"
         proofs = [value.proof for value in network.streams.latest.values()]
-        assert [(proof.tick, proof.signed.count) for proof in proofs] == [(8, 8)] * MONITORS
+        assert [(proof.tick, proof.signed.count) for proof in proofs] == [(10, 8)] * MONITORS, (
+            "the first two ticks precede the confirmations"
+        )
 
     run(script, reads_chain)
 

@@ -8,6 +8,7 @@ from simulation.timed_network import timed_network
 from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow
+from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.testing.network import WEIGHTS
 from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted
@@ -35,7 +36,9 @@ async def test_five_dependent_phases_complete_in_one_block_of_4_s(workflow: Work
         await eventually(lambda: network.status(execution) is ExecutionStatus.COMPLETED, "the last result")
         events = await network.chain.execution_events(execution, BlockNumber(0), network.ledger.head.number)
     (start,) = (logged.block for logged in events if isinstance(logged.event, WorkflowExecutionStarted))
-    assert {logged.block - start for logged in events if isinstance(logged.event, PhaseCompleted)} == {1}
+    assert {logged.block - start for logged in events if isinstance(logged.event, PhaseCompleted)} == {
+        RECOMMENDED_CONFIRMATIONS + 1
+    }
 
 
 @on_virtual_time

@@ -16,6 +16,9 @@ from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Attempt, Digest, ExecutionId, PhaseIndex, Tick
 from messages.types import Attestation
 
+# The scripts time their faults by the blocks after an execution's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 BLOCK_S = 12
 AGREE_THEN_ACT = 1
 """The seed whose first execution has a COORDINATION phase, followed by an IMMEDIATE one."""

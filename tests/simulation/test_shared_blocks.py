@@ -73,6 +73,7 @@ def test_lagging_endpoints_cause_rejections_until_they_catch_up() -> None:
     assert {len(blocks) for blocks in reads.values()} == {1}
 
 
+@pytest.mark.usefixtures("no_confirmations")
 def test_an_alarm_does_not_act_again_from_a_block_before_its_late_effect() -> None:
     """The alarm of time 12 takes effect just within the minute that the backoff grants."""
     run, _ = watch(lambda time: time < 72, 126, repeats=True)

@@ -59,7 +59,7 @@ async def start_paced_stream(places, aggregators=1):
     network = LoadedNetwork([[workflow]], operators=4, aggregators=aggregators)
     places.is_free = lambda now: now % GAP_S < aggregators
     network.execute("feed")
-    await asyncio.sleep(1)
+    await asyncio.sleep(2 * GAP_S + 1)  # the confirmations, up to the next place
     return network
 
 
@@ -133,6 +133,7 @@ def test_shedding_hides_neither_absent_operators_nor_a_long_silence(places, monk
     run_loaded(scenario())
 
 
+@pytest.mark.usefixtures("no_confirmations")
 def test_both_aggregators_bill_and_audit_exactly_the_certified_ticks(places) -> None:
     async def scenario():
         network = await start_paced_stream(places, aggregators=2)

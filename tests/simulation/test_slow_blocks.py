@@ -35,6 +35,7 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(network, "BLOCK_S", float(BLOCK_S))
 
 
+@pytest.mark.usefixtures("no_confirmations")
 def test_aggregators_send_no_duplicates_with_slow_blocks_and_a_hidden_mempool(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -53,6 +54,7 @@ def test_aggregators_send_no_duplicates_with_slow_blocks_and_a_hidden_mempool(
 
 
 @pytest.mark.parametrize("is_needed", [False, True])
+@pytest.mark.usefixtures("no_confirmations")
 def test_an_operator_of_an_earlier_release_is_not_blamed_for_what_others_sign_ahead(
     monkeypatch: pytest.MonkeyPatch, is_needed: bool
 ) -> None:

@@ -25,6 +25,9 @@ from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import ExecutionId
 from messages.types import PhaseRequest
 
+# The scripts time their faults by the blocks after an execution's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 BLOCK_S = 12
 SEED = 1
 SLOW_S = 8

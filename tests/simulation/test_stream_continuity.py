@@ -128,6 +128,7 @@ async def test_a_reader_misses_at_most_one_value_while_an_aggregator_and_an_agen
     assert len(set(range(min(times), max(times))) - times) <= 1
 
 
+@pytest.mark.usefixtures("no_confirmations")
 @on_virtual_time
 async def test_a_monitor_certifies_every_tick_from_the_first_despite_a_reorg_and_a_missed_slot(
     monkeypatch: pytest.MonkeyPatch,

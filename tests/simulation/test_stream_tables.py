@@ -7,7 +7,7 @@ from aggregator.streams.tables import CHECK_INTERVAL_S
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
 from hourglass.chain.tables.acceptance import TableId
-from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, run_distant_network
+from hourglass.devtools.bench.distant_network import BLOCK_S, WARM_UP_S, Distances, run_distant_network
 from hourglass.testing.fakes.chain.chain import describe_table
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import ChainId
@@ -49,7 +49,7 @@ def test_each_chain_gets_the_values_whose_table_it_accepts() -> None:
             second = ledger.publish_table(first.operator_set, table.operators)
             rejected.update({(SOURCE, first.reference_timestamp), (DESTINATION, second)})
             ledger.send(ExecuteWorkflow(workflow, b""), network.admin)
-            await asyncio.sleep(BLOCK_S + 3)
+            await asyncio.sleep(WARM_UP_S)
             (new,) = ledger.latest_block.state.executions.keys() - {old}
             assert await served_after(0) == [{new}, {new}, {old}]
 

@@ -14,6 +14,9 @@ from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.streams.series import Series, decode_series
 
+# The scripts name ticks and times from the stream's start.
+pytestmark = pytest.mark.usefixtures("no_confirmations")
+
 TICKS = 8
 STANDS_STILL = -1e30
 """By such a clock no time passes between two blocks."""

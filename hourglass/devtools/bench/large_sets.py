@@ -19,6 +19,7 @@ from unittest.mock import patch
 
 from agent.signer.signer import OperatorKeys
 from hourglass import Call, Context, Workflow
+from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.bls.curve import hash_to_g1
 from hourglass.bus.port import subject_matches_any
 from hourglass.certificate import digests
@@ -157,7 +158,7 @@ async def _measure(kind: str, operators: int, absent: int, seconds: int) -> dict
         context.run(start)
 
     async def count_after_warm_up() -> Counter[str]:
-        await asyncio.sleep(BLOCK_S)
+        await asyncio.sleep((2 + RECOMMENDED_CONFIRMATIONS) * BLOCK_S)
         hub.totals.clear()
         await asyncio.sleep(seconds)
         return hub.totals.copy()
