@@ -4,13 +4,13 @@ The tests withhold places instead of loading the nodes, so that they choose whic
 """
 
 import asyncio
-from math import inf
+from math import ceil, inf
 from types import SimpleNamespace
 
 import pytest
 from simulation.injected.phases import QUIET
 from simulation.injected.stage import Stage
-from simulation.loaded_network import LoadedNetwork, run_loaded
+from simulation.loaded_network import LoadedNetwork, confirming_s, run_loaded
 from simulation.virtual_http import on_virtual_time_with_http
 
 from aggregator.admission.control import Admission
@@ -59,7 +59,7 @@ async def start_paced_stream(places, aggregators=1):
     network = LoadedNetwork([[workflow]], operators=4, aggregators=aggregators)
     places.is_free = lambda now: now % GAP_S < aggregators
     network.execute("feed")
-    await asyncio.sleep(2 * GAP_S + 1)  # the confirmations, up to the next place
+    await asyncio.sleep(ceil(confirming_s(network.block_s) / GAP_S) * GAP_S + 1)
     return network
 
 

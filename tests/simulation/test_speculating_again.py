@@ -83,6 +83,8 @@ def simulate(script: Script, seed: int = SEED, aggregators: int = 2, **pace: flo
         await script(network)
 
     settings = tuple((f"aggregator.pace.{name}", value) for name, value in pace.items())
+    # The expected blocks leave little margin, and hold for these polls and the seed's latencies.
+    settings += (("aggregator.chain.poll_interval_s", 2), ("agent.chain.poll_interval_s", 2))
     plan = Plan(operators=5, aggregators=aggregators, faults=frozenset(), settings=settings)
     assert not run_scenario(plan, seed, started).violations
 
