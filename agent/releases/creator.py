@@ -289,10 +289,24 @@ class AnnouncementFollower:
                 await self._read_announcements()
                 failures = 0
             if self.state.has_read:
-                await asyncio.sleep(seconds_to_next_read(loop_time(), self._interval_s, failures))
+                await self._wait_for_next_read(failures)
             else:
                 # Until the first read, the creator's work is refused.
                 await asyncio.sleep(self.state.shared.poll_interval_s)
+
+    async def _wait_for_next_read(self, failures: int) -> None:
+        """Wait for the regular read, or until a review delay begins or ends. Only a read counts a delay's time."""
+        state, pause_s = self.state, self.state.shared.poll_interval_s
+        holds = filter(None, map(state.hold, self._in_review))
+        remaining_s = (max(hold.until - state.now, pause_s) for hold in holds if hold.until)
+        until = loop_time() + min(
+            (seconds_to_next_read(loop_time(), self._interval_s, failures), *remaining_s)
+        )
+        while (left_s := until - loop_time()) > pause_s:
+            await asyncio.sleep(pause_s)
+            if not failures and self._in_review != set(filter(self._is_delay_running, state.announced)):
+                return
+        await asyncio.sleep(left_s)
 
     @property
     def _interval_s(self) -> float:

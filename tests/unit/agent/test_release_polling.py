@@ -2,10 +2,12 @@
 
 import asyncio
 from collections import Counter
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
+from support.waiting import eventually
 
 from agent.releases.config import ReleasesConfig
 from agent.releases.creator import AnnouncementFollower
@@ -16,6 +18,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address
+from messages.releases import ReleaseState, ReleaseStatus
 
 HOUR_S = 3_600
 
@@ -121,11 +124,47 @@ def test_a_failed_read_is_soon_repeated_but_an_outage_adds_only_three_requests(f
     async def main():
         sources = SimpleNamespace(poll_interval_s=1.0)
         state = SimpleNamespace(shared=settings(1), sources=sources, has_read=True, reporting=reporting)
+        state.announced, state.hold = {}, None
         with suppress(TimeoutError):
             await asyncio.wait_for(Follower(state).run(), 500)
 
     run_simulated(main, 0)
     assert reads == expected
+
+
+@pytest.mark.parametrize("delay_s", [60, 300, 420])
+def test_a_review_delay_runs_from_the_download_and_ends_on_time(delay_s):
+    digest, downloaded_at = b"\x01" * 32, 10
+    announcement = SimpleNamespace(digest=digest, announced_at=1, project="project")
+    reads = []
+
+    async def announcements(_creator):
+        reads.append(loop_time())
+        return [announcement]
+
+    async def head_time():
+        return int(loop_time())
+
+    def hold(digest):
+        left_s = delay_s - state.records[digest].review_s
+        return ReleaseState(ReleaseStatus.WAITING_FOR_DELAY, "", state.now + left_s) if left_s > 0 else None
+
+    sources = SimpleNamespace(
+        poll_interval_s=1.0, announcements=SimpleNamespace(announcements=announcements), head_time=head_time
+    )
+    state = MagicMock(shared=settings(1), sources=sources, has_read=False, now=0, announced={}, records={})
+    state.read_decisions, state.hold = AsyncMock(), hold
+    state.reporting, state.is_readable = lambda _: nullcontext(), lambda _: loop_time() >= downloaded_at
+    state.states = lambda: {digest: held for digest in state.announced if (held := hold(digest))}
+
+    async def main():
+        following = asyncio.create_task(AnnouncementFollower(state).run())
+        await eventually(lambda: state.records and not hold(digest), "the delay's end", timeout_s=1_000)
+        following.cancel()
+        return loop_time()
+
+    assert downloaded_at + delay_s <= run_simulated(main, 0) <= downloaded_at + delay_s + 7
+    assert len(reads) <= 3 + delay_s // 120
 
 
 def test_an_endpoint_that_refuses_the_batch_still_shows_every_announcement():
