@@ -106,7 +106,8 @@ def _confinement(
     if sandbox is None:
         return None
     folders = tuple(path for path in sandbox.readable if path.is_dir())
-    readable = (*source_folders(specs), *rule_files(specs), *sandbox.readable)
+    sources = source_folders(specs)
+    readable = (*sources, *rule_files((*sources, *folders)), *sandbox.readable)
     return Confinement(readable, folders, Quota(sandbox.limits), protected, hidden=sandbox.hidden)
 
 

@@ -7,6 +7,7 @@ from hashlib import sha256
 from itertools import islice
 from pathlib import Path
 
+from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.project.stated_rules import read_rules
 from hourglass.workflow.rules import Rules
@@ -30,16 +31,20 @@ def source_folders(specs: Iterable[str]) -> tuple[Path, ...]:
     return tuple(dict.fromkeys(folders))
 
 
-def rule_files(specs: Iterable[str]) -> tuple[Path, ...]:
-    """Return the projects' files that state the workflows' rules. Raises ConfigError if one is invalid."""
-    projects = dict.fromkeys(map(project_folder, source_folders(specs)))
+def rule_files(folders: Iterable[Path]) -> tuple[Path, ...]:
+    """Return the projects' files that state the rules of these folders' code. Raises ConfigError if one is invalid."""
+    projects = dict.fromkeys(project_folder(folder.resolve()) for folder in folders)
     return tuple(folder / PROJECT for folder in projects if read_rules(folder) is not Rules.UNSTATED)
 
 
 def hash_sources(specs: Iterable[str]) -> dict[str, str]:
-    """Return the SHA-256 of each Python file in the workflows' folders."""
-    hashes = {}
-    for path in islice(_python_files(source_folders(specs)), MAX_WATCHED_FILES):
+    """Return the SHA-256 of each Python file in the workflows' folders, and the rules that each project states."""
+    folders, hashes = source_folders(specs), {}
+    for project in map(project_folder, folders):
+        with suppress(ConfigError):  # The missing entry then causes a reload, which reports the error.
+            if (rules := read_rules(project)) is not Rules.UNSTATED:
+                hashes[str(project / PROJECT)] = rules.name
+    for path in islice(_python_files(folders), MAX_WATCHED_FILES):
         with suppress(OSError):
             hashes[str(path)] = sha256(path.read_bytes()).hexdigest()
     return hashes

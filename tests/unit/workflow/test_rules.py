@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.performers.source_files import hash_sources
 from agent.releases.policy import _hash_permissions
 from hourglass.cli.workflow.review import as_json, print_review, review_workflow
 from hourglass.errors import ConfigError, ReleaseError
@@ -173,6 +174,15 @@ async def test_validate_names_what_an_older_project_lacks_without_a_warning(tmp_
     for report, is_named in ((older, True), (latest, False)):
         print_review(report)
         assert ("write `rules: 2` in hourglass.yaml" in capsys.readouterr().out) == is_named
+
+
+def test_an_edit_of_the_rules_reloads_local_code_and_another_edit_of_the_file_does_not(tmp_path):
+    (spec := tmp_path / "workflow.py").write_text(WORKFLOW)
+    hashes = []
+    for content in ("dev: {}", "dev: {operators: 3}", "rules: 2", "rules: 2\ndev: {}"):
+        (tmp_path / "hourglass.yaml").write_text(content)
+        hashes.append(hash_sources([str(spec)]))
+    assert hashes[0] == hashes[1] != hashes[2] == hashes[3]
 
 
 @pytest.mark.parametrize("template", templates())
