@@ -50,6 +50,17 @@ async def choose_deposits(network: NetworkConfig, chain: Chain, sponsor: Address
     return replace(deposits, address=GAS_DEPOSITS_0_8)
 
 
+async def find_own_deposits(chain: Chain, sponsor: Address) -> GasDeposits:
+    """Return the contract that has a sponsor's terms, or else its first payment. Raises ChainError.
+
+    Use it only to show a deposit, because anyone can pay for a sponsor.
+    """
+    deposits = await GasDeposits.of_sponsor(chain, sponsor)
+    account, earlier = await deposits.account(sponsor), replace(deposits, address=GAS_DEPOSITS_0_8)
+    is_unused = not (account.has_terms or account.balance)
+    return earlier if is_unused and (await earlier.account(sponsor)).balance else deposits
+
+
 async def check_served(network: NetworkConfig, deposits: GasDeposits, sponsor: Address) -> list[str]:
     """Return the warnings about opening a deposit there. Raises ConfigError if an aggregator would ignore it."""
     if (await deposits.account(sponsor)).has_terms:

@@ -19,7 +19,7 @@ from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.operations.gas_deposits import (
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
-    choose_deposits,
+    find_own_deposits,
     warn_about_unfunded_relayers,
 )
 from hourglass.operations.gas_sponsoring import (
@@ -30,7 +30,6 @@ from hourglass.operations.gas_sponsoring import (
     set_gas_terms,
     withdraw_gas,
 )
-from hourglass.operations.network_config import NetworkConfig
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import parse_uint32_seconds
@@ -66,7 +65,7 @@ async def deposit(
     sponsor, wei = context.address(to), parse_ether_to_wei(amount)
     payer = await context.payer(on_chain)
     await deposit_gas(payer, sponsor, wei)
-    await _show(payer.network, payer.chain, sponsor, context.output)
+    await _show(payer.chain, sponsor, context.output)
 
 
 @app.command()
@@ -107,7 +106,7 @@ async def limit(
     relayers = await set_gas_terms(
         payer, wei, price_wei, relayers, context.chain, pays_aggregators=AGGREGATORS in (relayer or ())
     )
-    await _show(payer.network, payer.chain, payer.address, context.output)
+    await _show(payer.chain, payer.address, context.output)
     if wei and payer.chain.chain_id != context.network.chain.chain_id:
         await warn_about_unfunded_relayers(payer, relayers.listed)
 
@@ -157,7 +156,7 @@ async def cover(
     payer = await context.payer(on_chain)
     options = CoverOptions(max_gas, interval_s, reserve_wei, is_deliveries=address == deliveries)
     await cover_target(payer, address, options, context.chain)
-    await _show(payer.network, payer.chain, payer.address, context.output)
+    await _show(payer.chain, payer.address, context.output)
 
 
 @app.command()
@@ -171,11 +170,11 @@ async def show(
     """Show a gas deposit's balance, limits, covered contracts and reserves."""
     sponsor = context.address(address)
     if on_chain is None:
-        await _show(context.network, await context.chain(), sponsor, context.output)
+        await _show(await context.chain(), sponsor, context.output)
         return
     remote = await context.connect_remote_deliveries(on_chain)
     await remote.read_config()
-    await _show(context.network, remote.chain, sponsor, context.output)
+    await _show(remote.chain, sponsor, context.output)
 
 
 @app.command()
@@ -196,7 +195,7 @@ async def withdraw(
     if not await withdraw_gas(payer, wei, recipient):
         print_note(f"{payer.address} has no gas deposit on chain {payer.chain.chain_id}.")
         raise typer.Exit(Exit.FAILED)
-    await _show(payer.network, payer.chain, payer.address, context.output)
+    await _show(payer.chain, payer.address, context.output)
 
 
 @app.command()
@@ -212,7 +211,7 @@ async def move(context: AccountContext, on_chain: ChainOption = None) -> None:
     """
     payer = await context.payer(on_chain)
     await move_gas_deposit(payer, context.chain)
-    await _show(payer.network, payer.chain, payer.address, context.output)
+    await _show(payer.chain, payer.address, context.output)
 
 
 def _parse_relayers(given: list[str]) -> Relayers:
@@ -221,9 +220,9 @@ def _parse_relayers(given: list[str]) -> Relayers:
     return Relayers(tuple(dict.fromkeys(map(parse_address_argument, texts))))
 
 
-async def _show(network: NetworkConfig, chain: EvmChain, sponsor: Address, output: Format) -> None:
+async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
     with show_progress("Reading the gas deposit"):
-        deposits = await choose_deposits(network, chain, sponsor)
+        deposits = await find_own_deposits(chain, sponsor)
         earlier = [
             await GasDeposits(chain, deposits.block, address).account(sponsor)
             for address in EARLIER_GAS_DEPOSITS

@@ -189,6 +189,7 @@ async def test_ether_that_a_change_of_aggregators_leaves_behind_is_named(
         user.settings["aggregators"] = [url]
         await user.run_json("gas", "deposit", "1")
         status["features"] = after
+        assert (await user.run_json("gas", "show"))["balance"] == "1 ETH"
         ran = await user.run("gas", "limit", "0.1")
         assert (ran.exit_code, "also has 1 ETH" in " ".join(ran.output.split())) == (0, True), ran.output
         await user.run_json("gas", "withdraw")
