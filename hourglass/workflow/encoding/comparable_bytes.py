@@ -88,7 +88,7 @@ class ComparableBytes(NegatesEquality, bytes, metaclass=PassesAsBuiltin):
     def __getitem__(self, key: Any) -> Any:
         part = super().__getitem__(key)
         if isinstance(key, slice):
-            return _BytesPrefix(part) if key.stop else ComparableBytes(part)
+            return _RawPrefix(part) if key.stop else RawBytes(part)
         return part
 
     def hex(self, *arguments: Any, **named: Any) -> str:
@@ -141,10 +141,6 @@ class _ChecksLength:
         return super().__hash__()
 
 
-class _BytesPrefix(_ChecksLength, ComparableBytes):
-    __slots__ = ()
-
-
 class _HexPrefix(_ChecksLength, HexText):
     __slots__ = ()
 
@@ -173,18 +169,12 @@ class _LowercaseBytes(ComparableBytes):
 
 
 class RawBytes(ComparableBytes):
-    """A storage slot, a field of a log or a transaction, or a part of one.
+    """A storage slot, a field of a log or a transaction, or a slice of any bytes.
 
     Unlike a call's result, it may hold an encoded bool, and reading it raises no ContractError for False to stand for.
     """
 
     __slots__ = ()
-
-    def __getitem__(self, key: Any) -> Any:
-        part = super().__getitem__(key)
-        if isinstance(key, slice):
-            return _RawPrefix(part) if key.stop else RawBytes(part)
-        return part
 
     def _equals_flag(self, flag: bool) -> bool:
         return int.from_bytes(self) == flag

@@ -41,6 +41,8 @@ MAY_HOLD_A_BOOL = (
     "await ctx.chain.storage(target, 1)",
     "(await ctx.chain.storage(target, 0))[-1:]",
     "(await ctx.chain.storage(target, 0))[:1]",
+    "(await read(target.root()))[-1:]",
+    "(await read(target.digest()))[:10]",
 )
 READ = ("status", "flags", "pair", "reserves", "root", "digest", "selector", "note", "owner", "pending")
 VALUES = (
@@ -52,7 +54,6 @@ VALUES = (
     "await ctx.chain.call(TARGET, 'root()')",
     "await ctx.chain.call(TARGET, 'pair()')",
     "await ctx.chain.code('0x' + '11' * 20)",
-    "(await read(target.digest()))[:10]",
     "(await read(target.digest())).lower()",
     "(await read(target.selector())).hex()",
     "(await read(target.digest())).hex()[:10]",
@@ -170,6 +171,7 @@ def test_a_published_bundle_keeps_every_result_that_a_right_handler_can_rely_on(
     expected = {case: right_result(*case, earlier[case], later[case]) for case in reliable}
     assert {case: (today[case], result) for case, result in expected.items() if today[case] != result} == {}
     assert today[f"{LOG}.data[:1]", "x == False"] == "True"
+    assert today["(await read(target.root()))[-1:]", "x == False"] == "True"
     # The cases must include each way in which the releases differ.
     assert sum(earlier[case] is not None and later[case] is None for case in CASES) > 100
     assert (
@@ -206,14 +208,16 @@ def test_only_the_manifest_decides_a_releases_rules(releases, tmp_path: Path, bu
     assert results == ["False" if recorded is Rules.UNSTATED else None]
 
 
+@pytest.mark.parametrize("is_module", [False, True])
 async def test_confined_local_code_in_a_subfolder_follows_its_projects_rules(
-    releases, tmp_path: Path
+    releases, tmp_path: Path, is_module: bool
 ) -> None:
     spec = str(copy_project(tmp_path / "flows", "") / "workflow.py")
     (tmp_path / "flows/hourglass.yaml").unlink()
     (tmp_path / "hourglass.yaml").write_text("rules: 2\n")
-    confinement = _confinement([spec], SandboxConfig(), ())
-    async with PythonPerformer.start([spec], {}, confinement=confinement) as performer:
+    specs = ["workflow:uses"] if is_module else [spec]
+    confinement = _confinement(specs, SandboxConfig(readable=[tmp_path / "flows"] * is_module), ())
+    async with PythonPerformer.start(specs, {}, confinement=confinement) as performer:
         (definition,) = performer.definition_hashes
         call = phase(
             definition_hash=definition,
