@@ -184,8 +184,9 @@ class SlotReader:
         if known.reads_chain and slot.tick and not follows_tick:
             clock = self.chain.clock()
             early = replace(known.snapshot, clock=max(clock, self.tick_clock.now_from_last_head(clock)))
-            # Such a request only schedules the tick, which then reads the latest state.
+            # Such a request only schedules the tick, which then reads the latest state and so needs no refresh.
             if 0 < early.seconds_until(slot.tick) <= TOLERANCE_S and check_tick(slot.tick, early) is None:
+                known.refresh_at = max(known.refresh_at, loop_time() + TOLERANCE_S + RETRY_S)
                 return early
         if asyncio.get_running_loop().time() > known.read_at + MAX_AGE_S:
             return None

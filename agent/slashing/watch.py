@@ -230,7 +230,7 @@ class SetWatch:
         state = await self._updates.read_state(chain, head.number)
         if state is not None and state == self._slashers_state:
             return
-        current, pending = await read_slashers(chain, self._manager, self._key)
+        current, pending = await read_slashers(chain, self._manager, self._key, head)
         self._current_since = {current: self._current_since.get(current, head.number)}
         # The veto windows of a pending slasher run before it takes effect.
         self._accusations = {

@@ -292,7 +292,7 @@ async def list_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Expos
     # Older versions of EigenLayer lack these views.
     if await chain.view_or_none(abi, scope.manager, "isRedistributingOperatorSet", key):
         recipient = await chain.view_or_none(abi, scope.manager, "getRedistributionRecipient", key)
-    current, pending = await read_slashers(chain, scope.manager, key)
+    current, pending = await read_slashers(chain, scope.manager, key, await chain.head())
     slashers = [(current, 0), pending] if pending else [(current, 0)]
     return [Exposure(Slasher(scope, address), None, None, recipient, block) for address, block in slashers]
 

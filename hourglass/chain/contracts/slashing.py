@@ -100,13 +100,13 @@ async def view_slasher(chain: EvmChain, slasher: Address, function: str, *argume
 
 
 async def read_slashers(
-    chain: EvmChain, manager: Address, key: OperatorSetId
+    chain: EvmChain, manager: Address, key: OperatorSetId, head: Block
 ) -> tuple[Address, tuple[Address, int] | None]:
     """Return the current slasher, and any pending one with its first block. Raises ChainError."""
     abi = load_contract(MANAGER)
-    # In this order, a slasher that takes effect between the two reads is not missed by both.
-    pending = await chain.view_or_none(abi, manager, "getPendingSlasher", key)
-    current = await chain.view_or_none(abi, manager, "getSlasher", key)
+    # At two blocks, both reads could miss a slasher that takes effect between them.
+    pending = await chain.view_or_none(abi, manager, "getPendingSlasher", key, at=head)
+    current = await chain.view_or_none(abi, manager, "getSlasher", key, at=head)
     # Older versions of EigenLayer lack these views. The AVS itself slashes there.
     current = current if current and any(current) else key.avs
     return current, pending if pending and any(pending[0]) and pending[0] != current else None

@@ -214,7 +214,9 @@ class ContractCalls:
             detail = f"{to} returned an invalid response to {function}."
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
 
-    async def view_or_none(self, contract: Contract, to: Address, function: str, *arguments: Any) -> Any:
+    async def view_or_none(
+        self, contract: Contract, to: Address, function: str, *arguments: Any, at: Block | None = None
+    ) -> Any:
         """Call a view that the contract may lack. Return its value, or a tuple if the view has several.
 
         Returns None only on the contract's own evidence: the call reverts, or its return data does not match the ABI,
@@ -222,7 +224,7 @@ class ContractCalls:
         """
         call = contract.encode_call(function, *arguments)
         try:
-            data = await self.call_latest(to, call)
+            data = await (self.call_latest(to, call) if at is None else self.call_at_block(to, call, at))
         except RevertedError:
             return None
         try:

@@ -155,6 +155,15 @@ async def test_without_state_a_window_takes_under_1200_requests_a_day_and_a_rest
     assert node.requests.total() * READS_PER_DAY <= 1_200
 
 
+@on_virtual_time
+async def test_a_read_without_findings_takes_six_requests() -> None:
+    stake = Stake(LogNode(limit=10**7))
+    await stake.read()
+    await asyncio.sleep(300)
+    await stake.read()
+    assert stake.node.requests == {"eth_getBlockByNumber": 1, "eth_call": 2, "eth_getLogs": 3}
+
+
 @pytest.mark.parametrize("message", ["header not found", "Unknown block", None])
 @on_virtual_time
 async def test_logs_are_searched_if_pruned_state_looks_like_lag(
