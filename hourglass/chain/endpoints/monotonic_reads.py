@@ -124,12 +124,12 @@ class MonotonicReads(RpcWrapper):
             await asyncio.sleep(wait_s)
         return await self._request_with_retries(method, *parameters)
 
-    async def _request_at_head(self, build: Callable[[SeenBlock], tuple[Any, ...]], block: Any = None) -> Any:
+    async def _request_at_head(self, build: Callable[[Any], tuple[Any, ...]], block: Any = None) -> Any:
         """Retry a request until a node that has the head block responds, unless it names a `block` that is old."""
         deadline, backoff = loop_time() + 2 * MAX_NODE_LAG_S, INITIAL_BACKOFF_S
-        tries = 0
+        tries, newest = 0, None
         while True:
-            if tries % ATTEMPTS_PER_HEAD == 0:
+            if block is None and tries % ATTEMPTS_PER_HEAD == 0:
                 # Refresh the head in case of a reorg, but not on every attempt: with two nodes in round-robin, one node
                 # would get all the head requests and the other all the reads.
                 newest = await self._head_cache.read()
