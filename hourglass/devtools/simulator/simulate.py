@@ -148,15 +148,19 @@ def run_scenario(
         nonlocal ended_at
         loop = asyncio.get_running_loop()
         others = [loop.create_task(world.mine_forever()), loop.create_task(world.back_up_forever())]
+        scripted = asyncio.ensure_future(script(world))
         try:
-            await script(world)
+            # Without blocks, a script could wait forever.
+            await asyncio.wait([scripted, *others], return_when=asyncio.FIRST_COMPLETED)
+            if scripted.done():
+                scripted.result()
             ended_at = loop.time()
         finally:
             for node in world.nodes:
                 await node.stop()
-            for task in others:
+            for task in (*others, scripted):
                 task.cancel()
-            ends = await asyncio.gather(*others, return_exceptions=True)
+            *ends, _ = await asyncio.gather(*others, scripted, return_exceptions=True)
         for end in ends:
             if isinstance(end, Exception):
                 raise end  # a run without mining or backups could pass without testing anything

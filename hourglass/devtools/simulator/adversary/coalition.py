@@ -250,7 +250,8 @@ class Coalition:
         if table is None:
             return None
         signed_hash = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
-        signatures = self._collect_signatures(claim)
+        collected = self._collect_signatures(claim)
+        signatures = {operator: each for operator, each in collected.items() if operator in table.members}
         if not signatures:
             return EcdsaCertificate(claim.reference_timestamp, signed_hash, b"")
         if isinstance(table, EcdsaOperatorTable):
