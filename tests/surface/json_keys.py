@@ -100,12 +100,7 @@ def _analyze(function: Any, arguments: tuple[tuple[str, Keys], ...]) -> tuple[Ke
     _in_progress.add(function)
     flow = _Flow(function, dict(arguments))
     for statement in definition.body:
-        match statement:
-            # Only here is a key deleted on every path.
-            case ast.Delete(targets=[ast.Subscript(value=ast.Name(id=name), slice=ast.Constant(value=key))]):
-                flow.variables[name] -= {key}
-            case _:
-                flow.keys(statement)
+        flow.keys(statement)
     _in_progress.remove(function)
     return flow.returned, flow.printed
 
