@@ -16,6 +16,7 @@ from hourglass.avs import deployment
 from hourglass.chain.anvil.process import find_anvil
 from hourglass.chain.contracts.builds import Build, creates, released_builds
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.workflow.rules import LATEST_RULES
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]
 
@@ -29,6 +30,7 @@ def load_released(name: str) -> Contract:
 
 async def launch_with(code: Path, project: Project) -> None:
     """Deploy and publish with the commands of an unpacked release."""
+    project.edit("hourglass.yaml", f"rules: {LATEST_RULES:d}", "")
     for words in (("deploy", "contracts"), ("release", "publish", "--yes")):
         await asyncio.to_thread(
             subprocess.run,
