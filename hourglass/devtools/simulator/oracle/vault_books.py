@@ -155,7 +155,8 @@ class VaultBooks:
                 self.tick_fees[stream] += fields["fees"] - self.phase_fee
         table = started.operator_set, started.reference_timestamp
         for pool in self.pools.values():
-            if (pool.table.operator_set_id, pool.table.reference_timestamp) == table:
+            # A recount after the payout belongs to the next one, which the simulation does not reach.
+            if (pool.table.operator_set_id, pool.table.reference_timestamp) == table and pool.payout is None:
                 pool.fees.append(entry)
                 if self._certificate is not None:
                     members = state.table(*table)
