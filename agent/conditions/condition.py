@@ -1,8 +1,8 @@
 """Evaluates a CONDITIONAL phase's trigger condition, which must hold before the handler runs.
 
 The compared value comes from the workflow's `watch` function if there is one, and otherwise from the first dependency's
-result. A CHAIN_EVENT is searched for in the blocks since the attempt started, and a delivery in the blocks since the
-start of the phase whose result is delivered. The condition is then evaluated by the same rules as in the contract.
+result. A CHAIN_EVENT is searched for since the attempt or the execution started, as the definition says, and a delivery
+since the start of the phase whose result is delivered. The condition is then evaluated by the contract's rules.
 """
 
 from collections.abc import Mapping, Sequence
@@ -328,7 +328,7 @@ async def _select_event(
 ) -> ConditionMet | Rejection:
     """Select the event that satisfied the condition. All operators must select the same event, whenever they poll.
 
-    The selected event is the earliest awaited event since the attempt started. Some conditions, such as any_of(event,
+    The selected event is the earliest awaited event that the search covers. Some conditions, such as any_of(event,
     time), can also hold without an event. Such a condition may have held before the event's block. Operators that
     polled then saw no event, so no event is selected in that case.
     """

@@ -7,9 +7,9 @@ from typing import Protocol
 
 from agent.handlers import Handlers, Invocation
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.block_time import SETTLED_SPAN
+from hourglass.chain.block_time import SETTLED_SPAN, first_block_since, require_block
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.chain.port import Chain, ChainLog
+from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, HandlerError
@@ -21,6 +21,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultDelivered,
 )
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, chain_events
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -32,11 +33,13 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 
+MAX_LOOK_BACK_BLOCKS = 50_400
+"""A week on Ethereum. Anyone can start an execution with an older event, from which no search begins."""
 MAX_SEARCHES = 1_024
 """Maximum number of searches whose progress is cached. An evicted search rescans from its first block."""
 
 SearchKey = tuple[ObservationSlot, BlockNumber, Address, tuple[bytes | None, ...], int | None]
-"""The cache key of an event search. It consists of the attempt, the attempt's first block, the event's emitter and
+"""The cache key of an event search. It consists of the attempt, the first block to search, the event's emitter and
 topics (None matches any topic), and the index of the workflow's event filter, if any. The block is included because a
 reorg can restart the attempt in another block.
 """
@@ -136,6 +139,19 @@ class SearchCache:
     run. That happens when the code reads old chain state that the RPC endpoint has pruned.
     """
 
+    _execution_starts: BoundedCache[tuple[ObservationSlot, BlockNumber], BlockNumber] = field(
+        default_factory=lambda: BoundedCache(MAX_SEARCHES)
+    )
+
+    async def find_execution_start(self, slot: ObservationSlot, view: PhaseView, chain: Chain) -> BlockNumber:
+        """Return the first block with the timestamp at which the attempt's execution started. Raises ChainError."""
+        if (key := (slot, view.started_block)) not in self._execution_starts:
+            if (execution := await chain.execution(slot.execution_id)) is None:
+                raise ChainError(Reason.UNKNOWN_EXECUTION)
+            attempt_start = await require_block(chain, view.started_block)
+            self._execution_starts[key] = await first_block_since(chain, attempt_start, execution.started_at)
+        return self._execution_starts[key]
+
     async def load_condition(
         self, slot: ObservationSlot, start: BlockNumber, load: Callable[[], Awaitable[Condition]]
     ) -> Condition:
@@ -173,11 +189,12 @@ class EventSearch:
         logs: FoundEvents = {}
         slot = self.code.request.slot
         for event in chain_events(condition):
+            first = await self._find_first_position()
             topics = tuple(topic if any(topic) else None for topic in event.topics)
             filtered = event if isinstance(event, FilteredEvent) else None
             filter_index = None if filtered is None else filtered.place
-            search = slot, self.code.snapshot.view.started_block, event.emitter, topics, filter_index
-            if (log := await self._find_first_matching_log(search, last, filtered)) is not None:
+            search = slot, first[0], event.emitter, topics, filter_index
+            if (log := await self._find_first_matching_log(search, last, filtered, first[1])) is not None:
                 logs[event] = log
         for awaited in awaited_deliveries(condition):
             producer = await self._find_producing_phase(awaited.phase_index)
@@ -185,6 +202,17 @@ class EventSearch:
             if block is not None:
                 logs[awaited.event] = ChainLog(block, awaited.event.emitter, awaited.event.topics, b"")
         return logs
+
+    async def _find_first_position(self) -> tuple[BlockNumber, int]:
+        """Return the block and the log index from which the attempt's events count."""
+        snapshot = self.code.snapshot
+        if not snapshot.phase.metadata.endswith(EARLIER_EVENTS_MARKER):
+            return snapshot.view.started_block, 0
+        began = await self.cache.find_execution_start(self.code.request.slot, snapshot.view, self.chain)
+        event = snapshot.event_position
+        if event is None or event.block < began - MAX_LOOK_BACK_BLOCKS:
+            return began, 0
+        return event.block, event.log_index + 1
 
     async def _find_delivery_block(
         self, awaited: ResultDelivered, producer_index: PhaseIndex, since: BlockNumber, last: BlockNumber
@@ -226,14 +254,19 @@ class EventSearch:
         return None
 
     async def _find_first_matching_log(
-        self, search: SearchKey, last: BlockNumber, filtered: FilteredEvent | None = None
+        self,
+        search: SearchKey,
+        last: BlockNumber,
+        filtered: FilteredEvent | None = None,
+        first_log_index: int = 0,
     ) -> ChainLog | None:
-        _, _, emitter, topics, _ = search
+        _, first, emitter, topics, _ = search
         read = partial(self.chain.logs_matching, emitter, topics)
         view = self.code.snapshot.view
         block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
         settled = BlockNumber(last - SETTLED_SPAN.to_blocks(block_s))
-        async for start, logs in read_in_ranges(read, self.cache.next_block_to_scan(search), last):
+        async for start, found in read_in_ranges(read, self.cache.next_block_to_scan(search), last):
+            logs = [log for log in found if log.block > first or log.log_index >= first_log_index]
             # Save progress after each range, because the endpoint may fail before the scan ends.
             self.cache.mark_scanned(search, min(start, settled))
             match_index: int | None = 0

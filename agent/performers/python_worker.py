@@ -55,10 +55,11 @@ from hourglass.runtime.remote_reads import RemoteChainSource
 from hourglass.workflow.authoring.action_streams import complete_value, forwarders_of
 from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase, call_when_function
 from hourglass.workflow.authoring.call_expiry import add_call_terms
-from hourglass.workflow.authoring.compiling import validate_dynamic_condition
+from hourglass.workflow.authoring.compiling import read_computed_condition, validate_dynamic_condition
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import read_dependency_of
 from hourglass.workflow.encoding.return_values import checking_tested_tuples
 from hourglass.workflow.encoding.value_codecs import BYTES, INT, type_name
@@ -74,6 +75,7 @@ from hourglass.workflow.handler.context import Context, EarlyStop, SpeculativeCo
 from hourglass.workflow.handler.http import HttpRefusedError
 from hourglass.workflow.handler.http_access import HttpSession
 from hourglass.workflow.identifiers import Address, StakeWeight
+from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers.fields import reduce_remaining, require_lengths
 from hourglass.workflow.release import with_release
@@ -220,6 +222,8 @@ def _code_error(reason: Reason, error: BaseException, code: Any) -> CodeError:
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
     """Run a phase's handler and return its encoded value. For a CONTINUOUS phase, return one tick's observation."""
     phase = workflow.phases[request["phase"]]
+    if phase._gate is not None and not evaluate_from_results(phase._gate, request["results"]):
+        return SKIPPED_RESULT
     stop, context = False, _build_context(workflow, request, chain)
     with _as_handler_error(phase.handler, context):
         try:
@@ -343,9 +347,11 @@ async def compute_condition(
     phase, context = workflow.phases[request["phase"]], _build_context(workflow, request, chain)
     if (known := CONDITION_CACHE.get_cached(phase, context)) is not None:
         return known
+    assert phase.when is not None, "the phase has a static condition"
     with _as_handler_error(phase.when):
-        given = await call_when_function(phase, context)
+        given = await call_when_function(phase.when, context)
     _reraise_failed_chain_read(context)
+    given = read_computed_condition(given, phase, workflow.phases, workflow._rules)
     return CONDITION_CACHE.store(phase, context, validate_dynamic_condition(given, phase, workflow.compile()))
 
 
@@ -398,7 +404,13 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     if phase.reducer is None:
         raise HandlerError(Reason.REDUCER_FAILED, f"Phase {phase.name!r} has no reducer.")
     stakes = [(raw, StakeWeight(int(weight))) for raw, weight in request["observations"]]
-    observations = decode_observations(stakes, phase.phase_type, phase.value_type)
+    if phase._gate is not None:
+        # All honest operators agree on whether the phase is skipped, and they hold most of a proposal's stake.
+        skipping = sum(weight for raw, weight in stakes if raw == SKIPPED_RESULT)
+        if 2 * skipping > sum(weight for _, weight in stakes):
+            return SKIPPED_RESULT
+    observed = [each for each in stakes if phase._gate is None or each[0] != SKIPPED_RESULT]
+    observations = decode_observations(observed, phase.phase_type, phase.value_type)
     try:
         reduced = reduce_remaining(phase.reducer, observations, sum(weight for _, weight in stakes))
     except BaseException as error:

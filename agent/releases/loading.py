@@ -44,7 +44,7 @@ async def load_release(
         confinement=confinement,
         release=digest,
         egress=egress,
-        release_rules=manifest.rules,
+        release_rules=manifest.applied_rules,
     ) as performer:
         differing = [
             entry.name

@@ -119,6 +119,8 @@ class Execution:
         index = resolve_phase_index(self.workflow, phase)
         definition = self.workflow.compile()
         data = await self._poll_with_timeout(lambda: self._read_result(definition, index), timeout_s)
+        if phase._is_placeholder(data):
+            raise NoResultError(f"phase {phase.name!r} was skipped with the branch before it")
         return phase.result_type.decode(data)
 
     async def ended(self, timeout_s: float | None = None) -> ExecutionStatus:

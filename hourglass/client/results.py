@@ -218,7 +218,7 @@ async def follow_results(
                         indices_by_execution.clear()
                     indices = _find_phase_indices(registered, followed, index, creator)
                     indices_by_execution[completed.execution_id] = indices
-                    if completed.phase_index not in indices:
+                    if completed.phase_index not in indices or phase._is_placeholder(completed.result):
                         continue
                     replaces = cursor.replaces_earlier_result(completed.execution_id, completed.result)
                     if cursor.add(completed.execution_id, completed.result, block_number):

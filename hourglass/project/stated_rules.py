@@ -13,7 +13,7 @@ from types import FrameType
 from hourglass.project.contract_addresses import PROJECT, find_caller_project, project_folder
 from hourglass.secrets.files import decode_text
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.rules import LATEST_RULES, Rules
+from hourglass.workflow.rules import LATEST_RULES, STATED_RULES, Rules
 
 SETTING = "rules"
 STANDARD_LIBRARY = os.path.join(os.path.dirname(os.__file__), "")
@@ -79,7 +79,7 @@ def parse_rules(stated: object) -> Rules:
     if stated is None:
         return Rules.UNSTATED
     if isinstance(stated, int | str) and (
-        rules := {str(int(known)): known for known in Rules}.get(str(stated))
+        rules := {str(int(known)): known for known in STATED_RULES}.get(str(stated))
     ):
         return rules
     raise ValueError(

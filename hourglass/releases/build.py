@@ -7,11 +7,16 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.errors import ConfigError, ReleaseError
+from hourglass.errors import ConfigError, DefinitionError, ReleaseError
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.project.contract_objects import requested_abi_files
 from hourglass.project.stated_rules import read_rules
-from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
+from hourglass.project.workflow_files import (
+    executed_files,
+    find_module_file,
+    load_workflow,
+    resolve_module_name,
+)
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
@@ -27,7 +32,7 @@ from hourglass.releases.selection import ALL_RULES, CURRENT_RULES, BuildRules, r
 from hourglass.releases.source_checks import Use, find_uses
 from hourglass.releases.text import escaped, quoted
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.rules import Rules
+from hourglass.workflow.rules import Rules, pin_rules
 
 
 def build_bundle(
@@ -76,7 +81,7 @@ def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, by
         tuple(sorted({name for workflow in workflows.values() for name in workflow.secrets})),
         format=SECOND_FORMAT if uses.needs_project_roots or chains else FIRST_FORMAT,
         chains=chains,
-    ).with_rules(followed)
+    ).with_rules(followed, any(workflow._is_corrected for workflow in workflows.values()))
 
 
 def _read_followed_rules(folder: Path, files: Mapping[str, bytes]) -> Rules:
@@ -87,7 +92,7 @@ def _read_followed_rules(folder: Path, files: Mapping[str, bytes]) -> Rules:
 
 def _check_rules(spec: str, workflow: Workflow, followed: Rules) -> None:
     """Raise ReleaseError if the author's tests run the workflow by other rules than agents would."""
-    if workflow._rules is not followed:
+    if max(workflow._rules, Rules.UNSTATED) is not followed:
         raise ReleaseError(
             Reason.BUNDLE_INCOMPLETE,
             f"The workflow {quoted(spec)} follows the rules {workflow._rules:d} of the nearest {PROJECT}, but its "
@@ -254,25 +259,47 @@ def verify_source(
             sources[rules] = read_source(folder, config, rules)
         except (ConfigError, ReleaseError) as error:
             errors[rules] = error
-    declared = published
-    for rules, (files, dependencies) in sources.items():
-        declared = declared or load_declarations(folder, specs, files)
-        declared = declared.with_rules(_read_followed_rules(folder, files))
+    for rules, declared in _list_declarations(folder, specs, sources, published):
+        files, dependencies = sources[rules]
+        is_corrected = declared.applied_rules is Rules.UNSTATED
+        stated = declared.with_rules(_read_followed_rules(folder, files), is_corrected)
         try:
-            manifest = replace(
-                declared, dependencies=dependencies, format=min(declared.format, rules.max_format)
-            )
-            bundles[rules] = pack_bundle(manifest, files)
+            manifest = replace(stated, dependencies=dependencies, format=min(stated.format, rules.max_format))
+            bundles.setdefault(rules, bundle := pack_bundle(manifest, files))
         except ReleaseError as error:
             errors[rules] = error
             continue
-        if bundles[rules].digest == digest:
+        if bundle.digest == digest:
             gaps = tuple(_gaps(folder, manifest, rules, has_copied_declarations=published is not None))
-            return BuildCheck(True, bundles[rules], rules, gaps, errors.get(CURRENT_RULES))
+            return BuildCheck(True, bundle, rules, gaps, errors.get(CURRENT_RULES))
     if not bundles:
         raise errors[CURRENT_RULES]
     latest = next(iter(bundles))
     return BuildCheck(False, bundles[latest], latest, (), errors.get(CURRENT_RULES))
+
+
+def _list_declarations(
+    folder: Path,
+    specs: Sequence[str],
+    sources: Mapping[BuildRules, tuple[dict[str, bytes], tuple[Dependency, ...]]],
+    published: Manifest | None,
+) -> Iterator[tuple[BuildRules, Manifest]]:
+    """Yield the manifests to try. If today's build corrects a fault, the last ones have it, as a release may."""
+    if not sources:
+        return
+    files, _ = next(iter(sources.values()))
+    declared = published or load_declarations(folder, specs, files)
+    yield from ((rules, declared) for rules in sources)
+    if published is None and declared.applied_rules is Rules.UNSTATED:
+        pin_rules(Rules.AS_PUBLISHED)
+        try:
+            with executed_files.emptied():
+                declared = load_declarations(folder, specs, files)
+        except (ConfigError, DefinitionError):
+            return  # No earlier version could have published it.
+        finally:
+            pin_rules(None)
+        yield from ((rules, declared) for rules in sources)
 
 
 def _gaps(

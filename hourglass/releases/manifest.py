@@ -17,7 +17,7 @@ from hourglass.releases import limits
 from hourglass.releases.paths import check_path
 from hourglass.releases.text import quoted
 from hourglass.workflow.handler.declarations import is_chain_id, is_host, is_secret_name
-from hourglass.workflow.rules import LATEST_RULES, Rules
+from hourglass.workflow.rules import LATEST_RULES, STATED_RULES, Rules
 
 FIRST_FORMAT = 1
 SECOND_FORMAT = 2
@@ -108,8 +108,8 @@ class Manifest:
     def __post_init__(self) -> None:
         if type(self.format) is not int or not FIRST_FORMAT <= self.format <= THIRD_FORMAT:
             raise _invalid(f"{quoted(self.format)} is not a valid format.")
-        if (self.format == THIRD_FORMAT) == (self.rules is Rules.UNSTATED):
-            raise _invalid(f"A bundle has format {THIRD_FORMAT} if, and only if, it states its rules.")
+        if self.format < THIRD_FORMAT and self.rules is not Rules.UNSTATED:
+            raise _invalid(f"A bundle that states its rules must have format {THIRD_FORMAT}.")
         for host in self.hosts:
             _check("host", host, is_host)
         for secret in self.secrets:
@@ -130,10 +130,20 @@ class Manifest:
         """The workflows' names."""
         return tuple(workflow.name for workflow in self.workflows)
 
-    def with_rules(self, rules: Rules) -> "Manifest":
-        """Return the manifest with these rules, and the format that they need."""
-        needed_format = min(self.format, SECOND_FORMAT) if rules is Rules.UNSTATED else THIRD_FORMAT
-        return replace(self, rules=rules, format=needed_format)
+    @property
+    def applied_rules(self) -> Rules:
+        """The rules by which agents load the code. An earlier format keeps the faults of the release that built it."""
+        return self.rules if self.format == THIRD_FORMAT else Rules.AS_PUBLISHED
+
+    def with_rules(self, rules: Rules, is_corrected: bool = False) -> "Manifest":
+        """Return the manifest with these rules, and the format that they need.
+
+        `is_corrected` is True for code that release 0.9.0 would run differently, whose agents must reject it.
+        """
+        is_stated = is_corrected or rules is not Rules.UNSTATED
+        return replace(
+            self, rules=rules, format=THIRD_FORMAT if is_stated else min(self.format, SECOND_FORMAT)
+        )
 
     def specs(self, folder: Path) -> tuple[str, ...]:
         """Return the workflow specs for a bundle that is unpacked in `folder`."""
@@ -147,7 +157,7 @@ class Manifest:
                 del entry["definition"]
         if not self.chains:
             del fields["chains"]  # so that earlier bundles keep their digests
-        if self.rules is Rules.UNSTATED:
+        if self.format < THIRD_FORMAT:
             del fields["rules"]
         return json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()
 
@@ -195,7 +205,7 @@ def _decode_rules(stated: object) -> Rules:
             Reason.BUNDLE_FORMAT_UNSUPPORTED,
             f"The bundle follows the rules {quoted(stated)}, and this program knows rules up to {LATEST_RULES:d}.",
         )
-    if not isinstance(stated, int):
+    if not isinstance(stated, int) or stated not in STATED_RULES:
         raise ValueError(stated)
     return Rules(stated)
 

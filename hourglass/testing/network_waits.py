@@ -260,7 +260,7 @@ class NetworkWaits(NetworkState):
         # Read the result from the event: the contract stores only the hash of a long result, and an empty result is
         # valid.
         completed = self._phase_state(execution, phase.index).completed
-        if completed is None:
+        if completed is None or phase._is_placeholder(completed.result):
             raise ValueError(f"phase {phase.name!r} has no result. {self._describe_execution(execution)}")
         return phase.result_type.decode(completed.result)
 

@@ -64,6 +64,8 @@ UNTIL_FINALIZED = MAX_CONFIRMATIONS
 """The value of a consumer's `confirmations` that requires the result's block to be finalized."""
 FINALITY_S = 1_800
 """The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
+EARLIER_EVENTS_MARKER = b"\xffsince_start"
+"""Ends the metadata of a wait that sees every event since its execution started."""
 READS_AT_MARKER = b"\xffreads_at="
 """Starts the metadata of a phase that reads the block in which a dependency started. A byte with its index follows."""
 DEFAULT_CONSUMER_GAS = 500_000

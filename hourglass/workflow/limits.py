@@ -27,6 +27,11 @@ operators - 128 bytes.
 """
 MAX_TRIGGER_DATA_BYTES = 4_096
 MAX_PHASES = 64
+SKIPPED_RESULT = b"\xffskipped"
+"""The result of a COORDINATION phase that is skipped with its branch. The state machine cannot skip such a phase.
+
+It is neither UTF-8 nor an ABI encoding, so no reader takes it for a value.
+"""
 
 # Series and streams
 MAX_TICKS = 168

@@ -12,16 +12,24 @@ from enum import IntEnum
 class Rules(IntEnum):
     """A value of `rules` in a project's file and in a bundle's manifest."""
 
+    AS_PUBLISHED = 0
+    """The rules 1 with the faults that later builds correct. They apply to a bundle of format 1 or 2, and to nothing
+    that an author can state.
+    """
     UNSTATED = 1
     """Releases 0.8.0 and 0.9.0 built identical bundles, so these rules suit a handler that was right under either."""
     CHECKED = 2
 
 
+STATED_RULES = Rules.UNSTATED, Rules.CHECKED
 LATEST_RULES = max(Rules)
 ADDED_BY: dict[Rules, tuple[str, ...]] = {
     Rules.CHECKED: (
         "A comparison that cannot hold as written raises an error, instead of certifying the wrong branch.",
         "With a new forwarder, a timer's call expires 5 minutes after its phase's timeout, instead of 30.",
+        "An observation is skipped with the branch that it follows.",
+        "A wait also sees the events that came before its phase started.",
+        "A phase that can never run, or whose condition the chain would misread, does not load.",
     ),
 }
 """The additions of each version to the one before it, in sentences for authors."""
@@ -38,7 +46,7 @@ _choice = _Choice()
 
 def current_rules() -> Rules:
     """Return the rules of the author's code that is running."""
-    return _choice.pinned or _choice.find()
+    return _choice.find() if _choice.pinned is None else _choice.pinned
 
 
 def find_rules_with(find: Callable[[], Rules]) -> None:

@@ -19,8 +19,8 @@ from hourglass.cli.local.plan import DEFAULT_WORKFLOW
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.project.tracebacks import LOAD_ERROR_PREFIX
+from hourglass.workflow.authoring.named_phases import code_names
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.review.definition_warnings import code_names
 from hourglass.workflow.schedules.terms import parse_uint32_seconds
 
 if TYPE_CHECKING:

@@ -392,7 +392,7 @@ async def _load_confined(
 async def _load_unconfined(bundle: Bundle, code: Path, packages: Path, environment: dict[str, str]) -> str:
     options = {
         "specs": bundle.manifest.specs(code),
-        "rules": bundle.manifest.rules,
+        "rules": bundle.manifest.applied_rules,
         "packages": str(packages),
         "libraries": list(map(str, library_folders())),
         "hourglass": str(Path(hourglass.__file__).parents[1]),

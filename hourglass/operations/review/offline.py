@@ -17,8 +17,10 @@ from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.review.code_review.dropped_conditions import review_conditions
 from hourglass.workflow.review.code_review.loop_variables import review_loops
+from hourglass.workflow.review.code_review.mixed_units import review_units
 from hourglass.workflow.review.code_review.review import review_code
 from hourglass.workflow.review.definition_warnings import Finding, Severity, find_definition_warnings
+from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
 from hourglass.workflow.streams.series import alarm_plan_of
 
 NO_TRIGGER_SOURCE_MESSAGE = (
@@ -34,7 +36,7 @@ def offline_findings(
 ) -> list[Finding]:
     """Run the checks that need no network: the definition, trigger sources, handler code and contract names."""
     unknown = [Finding(Severity.WARNING, "unknown_contract", text) for text in unknown_contracts()]
-    findings = list(find_definition_warnings(workflow, definition))
+    findings = [*find_definition_warnings(workflow, definition), *find_meaning_warnings(workflow)]
     for index, phase in enumerate(definition.phases):
         if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers:
             findings.append(
@@ -44,6 +46,7 @@ def offline_findings(
         *review_code(workflow, _read_source, workflow.hosts, loaded_declarations.values()),
         *review_loops(workflow, _read_source),
         *review_conditions(workflow, _read_source),
+        *review_units(workflow, _read_source),
     ):
         severity = Severity.ERROR if issue.is_error else Severity.WARNING
         findings.append(Finding(severity, issue.rule.name, str(issue), issue.phase))

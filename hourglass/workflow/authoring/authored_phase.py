@@ -6,6 +6,7 @@ condition.
 
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial, wraps
@@ -17,9 +18,11 @@ from hourglass.workflow.authoring.triggers import compare_phase
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHECK_INTERVAL_S,
     MIN_CHECK_INTERVAL_S,
+    Always,
     Comparison,
     Condition,
     FilteredEvent,
+    TriggerError,
     leaves_of,
 )
 from hourglass.workflow.definition import Consumer, TriggerMode
@@ -28,6 +31,7 @@ from hourglass.workflow.encoding.value_codecs import ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
 from hourglass.workflow.handler.permissions import Permissions
 from hourglass.workflow.identifiers import Address, BasisPoints
+from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers.basic import Reducer
@@ -39,7 +43,7 @@ from hourglass.workflow.streams.latest import Latest
 T = TypeVar("T")
 Handler = Callable[[Context], Coroutine[Any, Any, T]]
 Watch = Callable[[Context], Awaitable[int | bytes | list[bytes]]]
-When = Callable[[Context], "Condition | Phase[bool] | Awaitable[Condition | Phase[bool]]"]
+When = Callable[[Context], "Condition | Phase[bool] | bool | Awaitable[Condition | Phase[bool] | bool]"]
 
 
 @dataclass(frozen=True)  # without slots of its own, the context is pickled as a plain `Context`
@@ -88,16 +92,38 @@ class PhaseSettings:
 
 @dataclass(frozen=True, slots=True)
 class Branch:
-    """The terms of a phase that is skipped with its dependencies."""
+    """Marks a phase that is skipped with its dependencies."""
 
     own: Condition | None = None
     """The stored form of the condition that the author gave to `when` or `otherwise`, if any."""
     path: tuple[Condition, ...] = ()
-    """The other terms of its condition: that its gates are taken, and that the earlier alternatives are not."""
+    """The other terms of its condition, for `published_gates`."""
     previous: "Phase[Any] | None" = None
     """The alternative before this one, after whose dependencies it runs."""
     awaited: tuple[str, ...] = ()
     """The names of the derived dependencies, whose skip does not stop it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Stated:
+    """A phase's condition and dependencies as its author wrote them, before the compiler adds to them."""
+
+    condition: Condition | None = None
+    """Its own condition, with a placeholder for one that a function computes. Unsigned tests are rewritten."""
+    written: Condition = field(default_factory=Always)
+    """The same without that rewriting."""
+    after: tuple[str, ...] = ()
+    """The names of the phases in `after` and in the condition."""
+    insisted: tuple[str, ...] = ()
+    """The names of the phases in `after` that it needs even if the condition tests them, as with the rules 2."""
+    required: tuple[str, ...] = ()
+    """The names of the phases whose results the condition's function reads."""
+    checked: tuple[str, ...] = ()
+    """The names of the phases for which that function calls `has_result`."""
+
+
+_phases_as_values: ContextVar[list[str] | None] = ContextVar("phases_as_values", default=None)
+"""While a condition's function runs, the names of the phases that Python has compared or taken for true."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
@@ -145,6 +171,31 @@ class Phase(PhaseReference[T]):
     _filter_doubts: tuple[str, ...] = ()
     """The reasons why event filters of the condition can never match. The encoded condition lacks the events' types."""
     _branch: Branch | None = None
+    _stated: Stated = field(default_factory=Stated)
+    _gate: Condition | None = None
+    """For a COORDINATION phase, the condition without which operators certify `SKIPPED_RESULT`."""
+    _returns: Condition | None = None
+    """For a phase that the compiler has added, the condition that it evaluates."""
+    _is_corrected: bool = False
+    """True if the phase follows the rules 1, but release 0.9.0 would refuse it or run it differently."""
+
+    def __hash__(self) -> int:
+        return id(self)
+
+    def __eq__(self, other: object) -> bool:
+        self._record_use_as_value()
+        return self is other
+
+    def __bool__(self) -> bool:
+        self._record_use_as_value()
+        return True
+
+    def _is_placeholder(self, result: bytes) -> bool:
+        return self._gate is not None and result == SKIPPED_RESULT
+
+    def _record_use_as_value(self) -> None:
+        if (names := _phases_as_values.get()) is not None:
+            names.append(self.name)
 
     def __lt__(self, value: int | Decimal) -> Condition:
         return compare_phase(self, Comparison.LESS, value)
@@ -233,11 +284,21 @@ def _attempt_cache_key(phase: Phase[Any], context: Context) -> tuple[object, ...
     return phase, context.execution_id, context.attempt, context.operator, start_block, inputs
 
 
-async def call_when_function(phase: Phase[Any], context: Context) -> object:
-    """Call the phase's `when` function and return its result, awaiting it if necessary. Exceptions propagate."""
-    assert phase.when is not None, "the phase has a static condition"
-    given = phase.when(context)
-    return await given if inspect.isawaitable(given) else given
+async def call_when_function(function: When, context: Context) -> object:
+    """Call a condition's function and return its result, awaiting it if necessary. Exceptions propagate."""
+    names = list[str]()
+    recording = _phases_as_values.set(names)
+    try:
+        given: object = function(context)
+        given = await given if inspect.isawaitable(given) else given
+    finally:
+        _phases_as_values.reset(recording)
+    if names and isinstance(given, bool):
+        raise TriggerError(
+            f"the condition is {given} for every result, because it tests the phase {names[0]!r} itself: test "
+            f"`ctx.result({names[0]})`, or use result_equals or result_differs."
+        )
+    return given
 
 
 class PhaseKeywords(TypedDict, total=False):

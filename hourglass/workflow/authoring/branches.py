@@ -17,13 +17,12 @@ from hourglass.workflow.authoring.authored_phase import (
 )
 from hourglass.workflow.authoring.call_expiry import with_reads_at
 from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOptions
-from hourglass.workflow.authoring.gates import (
-    Phases,
-    resolve_phases,
-    stored_condition,
-)
+from hourglass.workflow.authoring.decisions import build_test, returned_true
+from hourglass.workflow.authoring.earlier_events import list_ancestors
+from hourglass.workflow.authoring.named_phases import builds_condition
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
-from hourglass.workflow.conditions.exclusion import conjuncts, opposite
+from hourglass.workflow.conditions.forms import conjuncts, opposite
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
@@ -35,6 +34,7 @@ from hourglass.workflow.conditions.waiting import is_awaited, is_left_to_operato
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_consumers, return_annotation
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.streams.actions import CALLS, calls_codec_of
 
 DEFAULT_FORWARDER = "Forwarder"
@@ -72,7 +72,8 @@ class BranchPhases(ConditionalPhases):
 
         Args:
             condition: A comparison such as `price < 97`, a `bool` phase, any other condition, or a deterministic
-                function of the context that returns one.
+                function of the context. Without a `timeout`, the function returns a bool, and runs as a phase of its
+                own before the branch. With one, it returns the condition to wait for.
             operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
             threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
             timeout: The time limit of each attempt, including any wait for the condition. Defaults to five minutes if
@@ -147,7 +148,7 @@ class BranchPhases(ConditionalPhases):
                 f"`@workflow.otherwise(pay)`, not {getattr(branch, 'name', branch)!r}."
             )
         if rival := next(
-            (each for each in self.phases if each._branch and each._branch.previous is branch), None
+            (each for each in self.phases[::-1] if each._branch and each._branch.previous is branch), None
         ):
             raise DefinitionError(
                 f"phase {branch.name!r} has the alternative {rival.name!r} already, and both would run. To continue a "
@@ -161,7 +162,8 @@ class BranchPhases(ConditionalPhases):
             raise DefinitionError(
                 f"phase {branch.name!r} can have no `otherwise`: only operators can check its condition, so the chain "
                 "cannot tell a false condition from a failed handler. Return the test from a `bool` phase, and make "
-                "that the condition. To act after a missed deadline, use `conditional` with `on_failure`."
+                "that the condition, or pass a function that returns a bool, and no `timeout`. To act if a wait "
+                "lasts too long, join it with `at_time` in `any_of`, as the guide to conditions shows."
             )
         return lambda handler: self._add_branch(
             handler, when, branch, operator_set, threshold, timeout, common
@@ -179,6 +181,8 @@ class BranchPhases(ConditionalPhases):
         reads_at: Phase[Any] | None = None,
     ) -> Phase[Any]:
         where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
+        if callable(when) and timeout is None and not builds_condition(when):
+            when = self._add_test(handler, when, previous, operator_set, threshold, common)
         is_else = when is None and previous is not None
         given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]
         leaves = () if callable(given) else tuple(leaves_of(given))
@@ -212,6 +216,23 @@ class BranchPhases(ConditionalPhases):
             _check_read_dependency(phase, reads_at, self.phases)
         return phase
 
+    def _add_test(
+        self,
+        handler: Handler[Any],
+        function: When,
+        previous: Phase[Any] | None,
+        operator_set: int | None,
+        threshold: str | int | None,
+        common: DecoratorKeywords,
+    ) -> Condition:
+        """Add the phase that runs a branch's function, and return the condition that it has returned True."""
+        branch = self._build_conditional(
+            handler, function, operator_set, threshold, ACTION_TIMEOUT, WaitOptions(), common
+        )
+        test = build_test(branch, function, self.phases)
+        marked = replace(test, _branch=Branch(previous=previous), _is_corrected=self._rules is Rules.UNSTATED)
+        return returned_true(self._add_phase(marked))
+
 
 def _as_branch(phase: Phase[Any], own: Condition | None, previous: Phase[Any] | None) -> Phase[Any]:
     """Return the phase as a branch. An alternative gets the previous one's path, and the opposite of its test."""
@@ -223,9 +244,7 @@ def _as_branch(phase: Phase[Any], own: Condition | None, previous: Phase[Any] | 
 
 def _check_read_dependency(phase: Phase[Any], read: Phase[Any], phases: Phases) -> None:
     """Raise DefinitionError if anything but the phase in `reads_at` can delay the branch, whose calls age meanwhile."""
-    preceding = [read]
-    for other in preceding:  # the list grows
-        preceding += [each for each in resolve_phases(other.settings.after, phases) if each not in preceding]
+    preceding = [read, *list_ancestors(read, phases)]
     later = [other.name for other in resolve_phases(phase.settings.after, phases) if other not in preceding]
     if later or read.settings.on_failure not in ("fail", "continue"):
         raise DefinitionError(

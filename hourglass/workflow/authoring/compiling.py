@@ -6,10 +6,14 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
-from hourglass.workflow.authoring.gates import check_gates
-from hourglass.workflow.authoring.triggers import to_condition
+from hourglass.workflow.authoring.comparisons import find_misread_comparisons, with_unsigned_order
+from hourglass.workflow.authoring.gate_checks import check_gates
+from hourglass.workflow.authoring.requirements import POLICIES
+from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
+from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
+    Always,
     AnyOf,
     BlockThreshold,
     ChainEvent,
@@ -37,6 +41,7 @@ from hourglass.workflow.encoding.abi import WORD
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.limits import MAX_KEYS
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.streams.decimals import RAW_PREFIX, decimals_marker, decimals_of
 from hourglass.workflow.streams.keyed.observations import MAX_KEYED_VALUES_PER_S
 from hourglass.workflow.streams.latest import MAX_VALUES_PER_S
@@ -50,15 +55,15 @@ from hourglass.workflow.validation import validate
 
 MIN_LIST_BYTES = 3 * WORD
 """The ABI-encoded size of a one-item list: an offset, a length and the item."""
-POLICIES = {"fail": FailurePolicy.FAIL_EXECUTION, "continue": FailurePolicy.CONTINUE}
 
 
-def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) -> WorkflowDefinition:
+def compile_workflow(
+    name: str, timeout_s: int, phases: Sequence[Phase[Any]], rules: Rules
+) -> WorkflowDefinition:
     """Compile and validate a workflow. Raises DefinitionError if the workflow is invalid or could never complete."""
     compiled = tuple(_compile_phase(phase, phases) for phase in phases)
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
-    check_gates(phases)
     _check_values_per_second(definition)
     for phase, compiled_phase in zip(phases, compiled, strict=True):
         if compiled_phase.trigger_condition:
@@ -74,6 +79,7 @@ def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) ->
             )
         _check_tick_value_size(phase, compiled_phase)
         _check_fallback_type(phase, compiled_phase, phases)
+    check_gates(phases, rules)
     return definition
 
 
@@ -134,6 +140,18 @@ def _resolve_phase_index(
     raise DefinitionError(f"{where} names {other.name!r}, a phase of another workflow.")
 
 
+def read_computed_condition(given: Any, phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules) -> Any:
+    """Return the condition that a function's value stands for under these rules. Raises DefinitionError."""
+    if isinstance(phase.when, NonEmptyResult) or (rules < Rules.CHECKED and not phase._is_corrected):
+        return given
+    if isinstance(given, bool):
+        return Always() if given else NEVER
+    condition = to_condition(given)
+    for text in find_misread_comparisons(phase, condition, phases) if rules >= Rules.CHECKED else ():
+        raise DefinitionError(f"phase {phase.name!r}: {text}")
+    return with_unsigned_order(condition, phases)
+
+
 def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: WorkflowDefinition) -> Condition:
     """Validate a condition returned by a phase's `when` function, using the rules for static conditions.
 
@@ -161,7 +179,8 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
     if phase._branch and phase._branch.own and needs_offchain_data(condition):
         raise DefinitionError(
             f"phase {phase.name!r}: a branch has no watched value and no approvals. Compare a phase, as in "
-            "`price > 3_000`, or use `conditional` with `watch`."
+            "`price > 3_000`, or use `conditional` with `watch`. For an approval after a branch, record it in your "
+            "contract and wait with `call_returns_true`, as the guide to conditions shows."
         )
     if is_strict and _holds_before_its_wait(condition):
         raise DefinitionError(

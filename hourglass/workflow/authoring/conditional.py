@@ -15,12 +15,13 @@ from hourglass.workflow.authoring.authored_phase import (
     Handler,
     Phase,
     ResultDecorator,
+    Stated,
     Watch,
     When,
     parse_check_interval,
 )
-from hourglass.workflow.authoring.gates import with_dependencies
 from hourglass.workflow.authoring.phase_graph import PhaseGraph
+from hourglass.workflow.authoring.phase_lists import list_names, with_dependencies
 from hourglass.workflow.authoring.triggers import to_condition
 from hourglass.workflow.conditions.trigger_conditions import (
     ChainEvent,
@@ -39,6 +40,7 @@ from hourglass.workflow.phase_arguments import (
     require_metadata_bytes,
 )
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.rules import Rules
 
 MODES = {"operators": TriggerMode.OPERATORS, "source": TriggerMode.SOURCE}
 
@@ -152,7 +154,8 @@ class ConditionalPhases(PhaseGraph):
         condition, in_code = _split_condition(when)
         if in_code is not None:
             _check_when_option(in_code, mode, where)
-        leaves = tuple(leaves_of(in_code.condition if isinstance(in_code, FixedCondition) else condition))
+        written = in_code.condition if isinstance(in_code, FixedCondition) else condition
+        leaves = tuple(leaves_of(written))
         named = [
             self.phases[leaf.phase_index]
             for leaf in leaves
@@ -162,12 +165,14 @@ class ConditionalPhases(PhaseGraph):
         ]
         if options.watch is None and not base_phase.settings.after and any(map(needs_offchain_data, leaves)):
             named = []  # a derived dependency must not become the watched value
+        insisted = list_names(base_phase.settings.after) if self._rules >= Rules.CHECKED else ()
         return replace(
             with_dependencies(base_phase, [*sources, *named]),
             metadata=require_metadata_bytes(options.metadata, where),
             watch=options.watch,
             trigger_condition=encode(condition),
             when=in_code,
+            _stated=Stated(written, written, insisted=insisted),
             _filter_doubts=tuple(
                 leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt
             ),

@@ -1,335 +1,222 @@
-"""Skips a phase with its gates, which are the dependencies that may be skipped.
+"""Gives a guarded phase the condition that skips it with the phases before it.
 
-The state machine starts the dependents of a skipped phase. `add_gates` therefore gives a phase that lists a branch the
-condition that this branch is taken. It derives nothing from indirect dependencies. `check_gates` then examines the
-finished graph's conditions, and refuses a delivery that any path lets escape from a branch. A workflow without `when`
-keeps its definition, and gets a warning instead.
+The state machine starts the dependents of a skipped phase, so each phase must test for itself what it requires. Every
+condition is compared with the formula that it stands for before it is used.
 """
 
-import dis
-import inspect
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache
-from itertools import pairwise
-from types import CodeType, FunctionType
 from typing import Any
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
+from hourglass.workflow.authoring import published_gates
+from hourglass.workflow.authoring.authored_phase import Branch, Phase
+from hourglass.workflow.authoring.comparisons import is_uint256, with_unsigned_order
+from hourglass.workflow.authoring.decisions import build_decision, returned_true
+from hourglass.workflow.authoring.named_phases import (
+    cannot_build_condition,
+    list_uses,
+    results_used_by,
+    split_named_phases,
+)
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_dependencies
+from hourglass.workflow.authoring.requirements import (
+    Requirement,
+    Requirements,
+    can_be_skipped,
+    known_condition,
+)
 from hourglass.workflow.authoring.triggers import NonEmptyResult
-from hourglass.workflow.conditions.exclusion import (
-    are_contradictory,
-    conjuncts,
-    exclude_each_other,
-    implied_by,
-)
+from hourglass.workflow.conditions.forms import conjuncts, join_all, tested_phases
+from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold
+from hourglass.workflow.conditions.outcomes import Outcomes
+from hourglass.workflow.conditions.shortening import shorten
 from hourglass.workflow.conditions.trigger_conditions import (
-    AllOf,
     Always,
-    AnyOf,
     Condition,
-    HasResult,
-    Not,
-    ResultCompare,
-    ResultDelivered,
+    DynamicCondition,
     TriggerError,
+    leaves_of,
 )
-from hourglass.workflow.conditions.trigger_encoding import decode, encode
+from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.conditions.waiting import is_left_to_operators
-from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.limits import MAX_PHASES
 from hourglass.workflow.phases import PLANS, PhaseType
+from hourglass.workflow.rules import Rules
 
-Phases = Sequence[Phase[Any]]
-TESTS = ResultCompare | ResultDelivered | HasResult
-"""The conditions that hold only if their phase has a result."""
+NEVER_RUNS = (
+    "could never run, because its condition contradicts itself, the types of the results that it compares, or the "
+    "branches that it follows. Correct the condition or `after`. An alternative must not list its own branch."
+)
 
 
-def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
-    """Return a branch, or a phase that lists one, with the condition that its gates are taken."""
-    listed = resolve_phases(phase.settings.after, earlier)
-    follows_branch = any(other._branch for other in listed) and not phase.settings.run_if_skipped
-    if len(earlier) >= MAX_PHASES or not (phase._branch or (follows_branch and _can_be_skipped(phase))):
-        return phase
-    branch, conditions = phase._branch or Branch(), [_condition_for_exclusion(other) for other in earlier]
-    whole = [*branch.path, *conjuncts(stored_condition(phase))]
-    tested, negated = _tested_phases(whole)
-    read, compared = results_used_by(phase, earlier)
-    # A negated test holds without a value, and the state machine cannot see what only code tests.
-    valued = negated | {other.index for other in compared} | _required_by_code(phase, conditions)
-    needed = [other for other in earlier if other in listed or other.index in valued]
-    alternatives = _tested_phases(_terms_in_code(phase))[0] | tested
-    gates = [
-        other
-        for other in (() if phase.settings.run_if_skipped else needed)
-        if (other.index in valued and _may_fail(other, earlier))
-        or (_may_be_skipped(other, earlier) and other.index not in alternatives - valued)
-    ]
-    terms: list[Condition] = []
-    for gate in gates:
-        # After `when` and `otherwise`, one of the alternatives is enough.
-        either = [
-            HasResult(other.index) if other.index in valued else _taken(other, earlier)
-            for other in gates
-            if other is gate
-            or (
-                not {gate.index, other.index} & valued
-                and exclude_each_other(gate.index, other.index, conditions)
-            )
-        ]
-        terms += [AnyOf(tuple(either))] if len(either) > 1 else conjuncts(either[0])
-    if are_contradictory([*terms, *whole], conditions):
-        raise DefinitionError(
-            f"phase {phase.name!r} could never run, because its condition contradicts itself or the branches that it "
-            "follows. An alternative must not list its own branch in `after`."
+def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[Any]]:
+    """Return the phase with its whole condition, after any phase that is needed to evaluate that condition."""
+    if rules is Rules.AS_PUBLISHED or len(earlier) >= MAX_PHASES:
+        return [published_gates.add_gates(phase, earlier)]
+    is_guarded = phase._branch is not None or follows_guarded_phase(phase, earlier, rules)
+    stated = _with_stated_needs(phase, earlier, is_guarded)
+    is_rewritten = stated._stated.condition != phase._stated.condition or _has_unsigned_value(phase)
+    if rules is Rules.UNSTATED and _has_misread_function(phase):
+        stated = replace(stated, _is_corrected=True)
+    if not is_guarded and not is_rewritten:
+        return [stated]
+    if rules is not Rules.UNSTATED:
+        return _place(stated, earlier, is_guarded)
+    kept = None
+    if not any(other._is_corrected for other in (*earlier, stated)):
+        with suppress(DefinitionError):
+            kept = replace(published_gates.add_gates(phase, earlier), _stated=stated._stated)
+    try:
+        placed = _place(stated, earlier, is_guarded)
+    except DefinitionError:
+        if kept is None:
+            raise
+        return [kept]  # It has loaded before, so `validate` reports its fault.
+    if kept is not None and _means_the_same(kept, placed, earlier):
+        return [kept]
+    *decisions, corrected = placed
+    return [*decisions, replace(corrected, _is_corrected=True)]
+
+
+def follows_guarded_phase(phase: Phase[Any], phases: Phases, rules: Rules) -> bool:
+    """Return True if the phase must be skipped with the phases that it lists."""
+    is_exempt = phase.settings.run_if_skipped or (PLANS[phase.phase_type].observes and rules < Rules.CHECKED)
+    return not is_exempt and any(other._branch for other in resolve_phases(phase._stated.after, phases))
+
+
+def _with_stated_needs(phase: Phase[Any], earlier: Phases, is_guarded: bool) -> Phase[Any]:
+    stated = phase._stated
+    if stated.condition is not None:
+        stated = replace(stated, condition=with_unsigned_order(stated.condition, earlier))
+    if isinstance(phase.when, NonEmptyResult):
+        stated = replace(stated, required=tuple(each.name for each in earlier[phase.when.phase_index :][:1]))
+    elif phase.when is not None and is_guarded:
+        required, checked = (
+            tuple(each.name for each in part) for part in split_named_phases(phase.when, earlier)
         )
-    # A handler may read a result on only some of its paths. If it reads a missing one, it fails visibly.
-    inherited = resolve_phases(branch.previous.settings.after, earlier) if branch.previous else []
-    awaited = tuple(other for other in earlier if other in (*read, *inherited) and other not in needed)
-    in_terms = [other for other in earlier if other.index in set.union(*_tested_phases(terms))]
+        stated = replace(stated, required=required, checked=checked)
+    return replace(phase, _stated=stated)
+
+
+def _has_unsigned_value(phase: Phase[Any]) -> bool:
+    """Return True for a comparison with a value from 2**255 on, which release 0.9.0 refuses."""
+    return any(getattr(leaf, "is_unsigned", False) for leaf in leaves_of(phase._stated.written))
+
+
+def _has_misread_function(phase: Phase[Any]) -> bool:
+    """Return True if release 0.9.0 would refuse the bool that the condition's function returns, or misread a test."""
+    compared = (use.value for use in list_uses(phase.when) if use.is_bare_phase)
+    is_unsigned = any(isinstance(each, Phase) and is_uint256(each) for each in compared)
+    return is_unsigned or cannot_build_condition(phase.when)
+
+
+def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:
+    """Return True if the phase that release 0.9.0 compiles runs in the same executions as the right one."""
+    *decisions, right = placed
+    if _has_unsigned_value(right) or bool(kept._branch) != bool(right._branch):
+        return False
+    # The stated condition has been rewritten, but release 0.9.0 evaluates the author's own.
+    published = known_condition(replace(kept, _stated=replace(kept._stated, condition=kept._stated.written)))
+    requirements = Requirements([*earlier, *decisions])
+    outcomes = requirements.outcomes
+    possible = outcomes.reaches(requirements.indices(right.settings.after))
+    return outcomes.may_hold(published) & possible is outcomes.may_hold(known_condition(right)) & possible
+
+
+def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool) -> list[Phase[Any]]:
+    requirements, needs = Requirements(earlier), list[Requirement]()
+    if is_guarded:
+        phase = replace(phase, _branch=phase._branch or Branch())
+    if is_guarded and can_be_skipped(phase):
+        phase, needs = _with_implied_dependencies(phase, earlier), list(requirements.of(phase))
+    elif phase._stated.condition is None:
+        return [phase]  # `check_gates` refuses it, unless nothing before it can be skipped.
+    outcomes, dependencies = requirements.outcomes, requirements.indices(phase.settings.after)
+    possible, known = outcomes.reaches(dependencies), phase._stated.condition or Always()
+    if phase.when is not None and is_guarded and can_be_skipped(phase):
+        # With these terms, the state machine need not wait for the deadline to skip the phase.
+        decided = (term for term in conjuncts(known) if not is_left_to_operators(term))
+        needs += [Requirement(outcomes.must_hold(term), term) for term in decided]
+    if possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known) is FALSE:
+        raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}")
+    visible = outcomes.ancestors(dependencies)
+    terms = [_spell(need, possible, visible, outcomes, phase) for need in needs]
+    own = known if phase.when is None else DynamicCondition()
+    if PLANS[phase.phase_type].observes:
+        gate = join_all(terms)
+        return [phase if gate == Always() else replace(_reading(phase, gate, earlier), _gate=gate)]
+    for condition in _list_spellings(terms, own, possible, visible, outcomes):
+        with suppress(TriggerError):
+            return [_with_condition(phase, condition, earlier)]
+    waits = [term for term in conjuncts(own) if is_left_to_operators(term)]
+    too_long = join_all([*terms, *(term for term in conjuncts(own) if term not in waits)])
+    decision = build_decision(_reading(phase, too_long, earlier), too_long)
+    following = replace(phase, index=PhaseIndex(phase.index + 1))
+    condition = join_all([returned_true(decision), *waits])
+    try:
+        return [decision, _with_condition(following, condition, [*earlier, decision])]
+    except TriggerError as error:
+        raise DefinitionError(f"phase {phase.name!r}: {error.detail}", error.rule) from error
+
+
+def _with_implied_dependencies(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
+    """Make the phase wait for the phases that its code names, and for those of the alternative before it."""
+    previous = phase._branch.previous if phase._branch else None
+    inherited = resolve_phases(previous.settings.after, earlier) if previous else []
+    read, _ = results_used_by(phase, earlier)
+    named = resolve_phases((*phase._stated.required, *phase._stated.checked), earlier)
+    implied = [other for other in earlier if other in (*named, *read, *inherited) and not other._returns]
+    return with_dependencies(phase, implied)
+
+
+def _spell(
+    need: Requirement, possible: Formula, visible: list[PhaseIndex], outcomes: Outcomes, phase: Phase[Any]
+) -> Condition:
+    """Return a condition for the requirement. Raises DefinitionError if no results show whether it holds."""
+    if possible.implies(need.holds):
+        return Always()
+    if outcomes.must_hold(need.plain) & possible is need.holds & possible:
+        return need.plain
+    if (condition := shorten(need.holds, possible, visible, outcomes)) is None:
+        raise DefinitionError(
+            f"phase {phase.name!r}: the chain cannot tell whether a phase before it was skipped, or has failed with "
+            '`on_failure="continue"`. Remove that option from the phase and its fallbacks, or add '
+            "`run_if_skipped=True` here."
+        )
+    return condition
+
+
+def _list_spellings(
+    terms: list[Condition], own: Condition, possible: Formula, visible: list[PhaseIndex], outcomes: Outcomes
+) -> Iterator[Condition]:
+    """Yield equivalent conditions, beginning with the one that is closest to the author's words."""
+    yield join_all([*terms, own])
+    waits = [term for term in conjuncts(own) if is_left_to_operators(term)]
+    decided = [term for term in conjuncts(own) if term not in waits]
+    for shortened, kept in ((terms, [own]), ([*terms, *decided], waits)):
+        wanted = all_hold(map(outcomes.must_hold, shortened))
+        relevant = possible & all_hold(map(outcomes.may_hold, kept))
+        if (condition := shorten(wanted, relevant, visible, outcomes)) is not None:
+            yield join_all([condition, *kept])
+
+
+def _with_condition(phase: Phase[Any], condition: Condition, earlier: Phases) -> Phase[Any]:
+    """Return the phase with this stored condition. Raises TriggerError if the state machine would not take it."""
+    is_gated = PLANS[phase.phase_type].gated
+    if not is_gated and condition == Always():
+        return phase
     return replace(
-        with_dependencies(phase, [*needed, *awaited, *in_terms]),
+        _reading(phase, condition, earlier),
         phase_type=PhaseType.CONDITIONAL,
-        trigger_condition=_encode_terms(phase, [*terms, *whole]),
-        skip_if_unmet=True,
-        _branch=replace(branch, path=(*branch.path, *terms), awaited=tuple(each.name for each in awaited)),
+        trigger_condition=encode(condition),
+        skip_if_unmet=phase.skip_if_unmet or not is_gated,
     )
 
 
-def _required_by_code(phase: Phase[Any], conditions: Sequence[Condition | None]) -> set[PhaseIndex]:
-    """Return the phases without whose result a condition that only code can check is false or meaningless."""
-    tested, negated = _tested_phases(terms := _terms_in_code(phase))
-    return negated | {index for index in tested if HasResult(index) in implied_by(terms, conditions)}
-
-
-def _taken(gate: Phase[Any], phases: Phases) -> Condition:
-    """Return the condition that a gate is not skipped. With `on_failure="continue"`, it may still have no result."""
-    condition = stored_condition(gate) if gate.trigger_condition and _can_be_skipped(gate) else None
-    if condition is not None and _may_fail(gate, phases) and not is_left_to_operators(condition):
-        return condition
-    return HasResult(gate.index)
-
-
-def _encode_terms(phase: Phase[Any], terms: Sequence[Condition]) -> bytes:
-    """Encode the condition that all the terms hold. Raises DefinitionError if it exceeds a limit."""
-    distinct = tuple(dict.fromkeys(terms)) or (Always(),)
-    try:
-        return encode(AllOf(distinct) if len(distinct) > 1 else distinct[0])
-    except TriggerError as error:
-        raise DefinitionError(
-            f"phase {phase.name!r}: its condition is too complex, with the tests of the branches before it: "
-            "decide in a phase with `run_if_skipped=True` that returns a bool, and make that the condition.",
-            error.rule,
-        ) from error
-
-
-def with_dependencies(phase: Phase[Any], others: Phases) -> Phase[Any]:
-    """Return the phase with these phases at the end of `after`, unless it lists them already."""
-    after = phase.settings.after
-    after += tuple(other for other in dict.fromkeys(others) if other not in after and other.name not in after)
-    return replace(phase, settings=replace(phase.settings, after=after))
-
-
-def ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
-    """Return the direct and indirect dependencies whose skip the phase's condition does not provide for.
-
-    A dependency with `on_failure="continue"` counts if a condition negates a test of its result, which then holds.
-    """
-    conditions = [_condition_for_exclusion(other) for other in phases]
-    entered: set[Phase[Any]] = set()
-
-    @cache
-    def ignored_by(current: Phase[Any]) -> frozenset[Phase[Any]]:
-        if current in entered:  # `compile` rejects a cycle
-            return frozenset()
-        entered.add(current)
-        terms = [*conjuncts(stored_condition(current)), *_terms_in_code(current)]
-        negated, awaited = _tested_phases(terms)[1], current._branch.awaited if current._branch else ()
-        # A false condition stops the later phases only by a skip, or by failing the execution.
-        is_barrier = current is phase or current.skip_if_unmet or current.settings.on_failure == "fail"
-        handled = _handled_phases(terms, phases, conditions) if is_barrier else set()
-        gates: set[Phase[Any]] = set()
-        for other in resolve_phases(current.settings.after, phases):
-            inherited = ignored_by(other)
-            # A dependency that follows several alternatives needs only one of them.
-            chosen = [each.index for each in inherited if each.index in handled]
-            gates |= {
-                each
-                for each in inherited
-                if not any(exclude_each_other(each.index, one, conditions) for one in chosen)
-            }
-            may_lack_result = _may_be_skipped(other, phases) or (
-                other.index in negated and _may_fail(other, phases)
-            )
-            gates |= {other} if may_lack_result and other.name not in awaited else set()
-        return frozenset(gate for gate in gates if gate.index not in handled)
-
-    return [] if phase.settings.run_if_skipped else sorted(ignored_by(phase), key=lambda gate: gate.index)
-
-
-def _handled_phases(
-    terms: Sequence[Condition], phases: Phases, conditions: Sequence[Condition | None]
-) -> set[PhaseIndex]:
-    """Return the phases that the terms require, or name as alternatives, also through those phases' conditions."""
-    parts = list(terms)
-    for part in parts:  # the list grows
-        below = (
-            [conditions[part.phase_index]]
-            if isinstance(part, TESTS) and part.phase_index < len(phases)
-            else []
-        )
-        below += part.conditions if isinstance(part, AllOf | AnyOf) else ()
-        parts += [each for each in below if each is not None and each not in parts]
-    named = {part.phase_index for part in parts if isinstance(part, TESTS)}
-    return named | {each.index for each in phases if set(conjuncts(_taken(each, phases))) <= set(parts)}
-
-
-def check_gates(phases: Phases) -> None:
-    """Raise DefinitionError if a phase would deliver after a skipped branch, or wait or fail because of one."""
-    for phase in phases if any(phase._branch for phase in phases) else ():
-        settings, listed = phase.settings, resolve_phases(phase.settings.after, phases)
-        if settings.consumer or settings.remote_consumers:
-            check_follows_gates(phase, phases, "deliver its result")
-        branch = next((other for other in listed if other._branch), None)
-        fallbacks = _with_fallbacks(phase, phases)[1:]
-        arms = [
-            arm
-            for each in phases
-            if each._branch and each._branch.previous
-            for arm in (each, each._branch.previous)
-        ]
-        if {other.name for other in fallbacks} & {arm.name for arm in arms}:
-            raise DefinitionError(
-                f"phase {phase.name!r}: an `otherwise` or its branch cannot be a fallback: use another phase."
-            )
-        if (
-            branch is not None
-            and not PLANS[phase.phase_type].observes
-            and not (phase._branch or settings.run_if_skipped)
-        ):
-            raise DefinitionError(
-                f"phase {phase.name!r} cannot be skipped with {branch.name!r}. Make it a `when` phase that is defined "
-                "after that branch, repeat the branch's condition instead of listing it, or add `run_if_skipped=True`."
-            )
-
-
-def check_follows_gates(phase: Phase[Any], phases: Phases, action: str) -> None:
-    """Raise DefinitionError if the phase has a result even after a skipped branch."""
-    for gate in ignored_gates(phase, phases):
-        if not any(each._branch for each in (phase, *_with_fallbacks(gate, phases))):
-            continue
-        remedy = "Add" if _can_be_skipped(phase) else "Do that in a later `immediate` phase, and add"
-        raise DefinitionError(
-            f"phase {phase.name!r}: it can {action} even if {gate.name!r} is skipped or has no result. {remedy} "
-            f"{gate.name!r} to its `after`, and define it and its fallbacks first. If this is intended, add "
-            "`run_if_skipped=True`."
-        )
-
-
-def stored_condition(phase: Phase[Any]) -> Condition | None:
-    """Return the phase's condition as the definition stores it, or None if it has none."""
-    every_index = map(PhaseIndex, range(MAX_PHASES))
-    try:
-        return decode(phase.trigger_condition, every_index) if phase.trigger_condition else None
-    except TriggerError:
-        return None  # `compile` reports it
-
-
-def _can_be_skipped(phase: Phase[Any]) -> bool:
-    """Return True if the phase can take a further condition. Only operators can check `HasResult`."""
-    if PLANS[phase.phase_type].gated:
-        return phase.skip_if_unmet and phase.trigger_mode is TriggerMode.OPERATORS
-    return phase.reducer is None and not PLANS[phase.phase_type].observes
-
-
-def resolve_phases(listed: Sequence[Phase[Any] | str], phases: Phases) -> list[Phase[Any]]:
-    """Return the phases that an option lists as objects or by name."""
-    return [phase for phase in phases if phase in listed or phase.name in listed]
-
-
-def _with_fallbacks(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
-    chain = [phase]
-    while (last := chain[-1].settings.on_failure) not in ("fail", "continue"):
-        if not (fallback := [other for other in resolve_phases([last], phases) if other not in chain]):
-            break
-        chain += fallback
-    return chain
-
-
-def _may_be_skipped(phase: Phase[Any], phases: Phases) -> bool:
-    return any(other.skip_if_unmet for other in _with_fallbacks(phase, phases))
-
-
-def _may_fail(phase: Phase[Any], phases: Phases) -> bool:
-    return _with_fallbacks(phase, phases)[-1].settings.on_failure == "continue"
-
-
-def _condition_for_exclusion(phase: Phase[Any]) -> Condition | None:
-    """Return the phase's condition, or None if a fallback can give it a result without that condition."""
-    has_fallback = phase.settings.on_failure not in ("fail", "continue")
-    # A false condition skips a phase with `skip_if_unmet`, and starts the fallback of any other.
-    return None if has_fallback and not phase.skip_if_unmet else stored_condition(phase)
-
-
-def _terms_in_code(phase: Phase[Any]) -> list[Condition]:
-    """Return the terms of the phase's condition that are known, although the definition cannot store them."""
-    if isinstance(phase.when, FixedCondition):
-        return list(conjuncts(phase.when.condition))
-    return [HasResult(phase.when.phase_index)] if isinstance(phase.when, NonEmptyResult) else []
-
-
-def _tested_phases(terms: Sequence[Condition]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
-    """Return the phases for whose missing result the terms provide, and those whose test they negate."""
-
-    def tests(condition: Condition | None, is_negated: bool) -> Iterator[tuple[PhaseIndex, bool]]:
-        match condition:
-            case AllOf(parts) | AnyOf(parts):
-                for part in parts:
-                    yield from tests(part, is_negated)
-            case Not(part):
-                yield from tests(part, not is_negated)
-            case ResultCompare(index) | ResultDelivered(index) | HasResult(index):
-                yield index, is_negated
-
-    found = {test for term in terms for test in tests(term, False)}
-    return {index for index, is_negated in found if not is_negated}, {
-        index for index, is_negated in found if is_negated
-    }
-
-
-def results_used_by(
-    phase: Phase[Any], earlier: Sequence[Phase[Any]]
-) -> tuple[set[Phase[Any]], set[Phase[Any]]]:
-    """Return the earlier phases whose results the code reads, and those that the condition's function needs.
-
-    That function needs each phase that it names, unless it calls `has_result` for it. Only global and enclosing names
-    count. The definition's hash depends on the outcome, so it must be the same with every version of Python.
-    """
-    read, named, checked = set[Phase[Any]](), set[Phase[Any]](), set[Phase[Any]]()
-    for function in (phase.handler, phase.watch, phase.when):
-        unwrapped = function and inspect.unwrap(function)
-        if not isinstance(unwrapped, FunctionType):
-            continue
-        scopes: dict[str, dict[str, Any]] = {"LOAD_GLOBAL": unwrapped.__globals__, "LOAD_DEREF": {}}
-        for name, cell in zip(unwrapped.__code__.co_freevars, unwrapped.__closure__ or (), strict=True):
-            with suppress(ValueError):  # the variable has no value yet
-                scopes["LOAD_DEREF"][name] = cell.cell_contents
-        for method, argument in _instruction_pairs(unwrapped.__code__):
-            value = scopes[argument.opname].get(argument.argval) if argument.opname in scopes else None
-            used = {other for other in earlier if other is value}
-            called = method.argval if method.opname in ("LOAD_METHOD", "LOAD_ATTR") else None
-            read |= used if called in ("result", "has_result") else set()
-            if function is phase.when:
-                (checked if called == "has_result" else named).update(used)
-    return read, named - checked
-
-
-def _instruction_pairs(code: CodeType) -> Iterator[tuple[dis.Instruction, dis.Instruction]]:
-    fillers = ("EXTENDED_ARG", "NOP", "PUSH_NULL")
-    yield from pairwise(step for step in dis.get_instructions(code) if step.opname not in fillers)
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _instruction_pairs(constant)
+def _reading(phase: Phase[Any], condition: Condition, earlier: Phases) -> Phase[Any]:
+    """Return the phase with the dependencies that the condition tests."""
+    tested = set.union(*tested_phases([condition]))
+    return with_dependencies(phase, [other for other in earlier if other.index in tested])

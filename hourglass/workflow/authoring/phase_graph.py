@@ -14,7 +14,10 @@ from hourglass.workflow.authoring.authored_phase import (
     checkable,
 )
 from hourglass.workflow.authoring.call_expiry import check_calls_expire, parse_calls_expire
+from hourglass.workflow.authoring.earlier_events import with_earlier_events
+from hourglass.workflow.authoring.gate_checks import is_corrected
 from hourglass.workflow.authoring.gates import add_gates
+from hourglass.workflow.authoring.phase_lists import list_names
 from hourglass.workflow.authoring.start_rules import AutomaticStarts
 from hourglass.workflow.encoding.value_codecs import ValueType, value_type_of
 from hourglass.workflow.handler.context import TaskHandler
@@ -99,11 +102,23 @@ class PhaseGraph(AutomaticStarts):
             require_fit(phase.reducer, phase.value_type.shape, f"phase {phase.name!r}")
         check_calls_expire(phase)
         numbered = replace(
-            phase, index=PhaseIndex(len(self.phases)), workflow=self.name, permissions=self.permissions
+            phase,
+            index=PhaseIndex(len(self.phases)),
+            workflow=self.name,
+            permissions=self.permissions,
+            _stated=replace(phase._stated, after=list_names(phase.settings.after)),
         )
-        numbered = add_gates(numbered, self.phases)
-        self.phases.append(numbered)
-        return numbered
+        *decisions, added = add_gates(numbered, self.phases, self._rules)
+        self.phases += decisions
+        if self._rules >= Rules.CHECKED:
+            added = with_earlier_events(added, self.phases)
+        self.phases.append(added)
+        return added
+
+    @property
+    def _is_corrected(self) -> bool:
+        """True if the workflow follows the rules 1, but release 0.9.0 would refuse it or run it differently."""
+        return self._rules is Rules.UNSTATED and is_corrected(self.phases)
 
     def _build_phase(
         self,

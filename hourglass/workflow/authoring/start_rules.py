@@ -223,10 +223,11 @@ class AutomaticStarts:
             if name not in [candidate.name for candidate in workflow.phases]:
                 raise DefinitionError(f"workflow {other!r} has no phase {name!r}.")
             # Nodes import this module, but no authors' phases.
-            from hourglass.workflow.authoring.gates import check_follows_gates, resolve_phases
+            from hourglass.workflow.authoring.gate_checks import check_follows_gates
+            from hourglass.workflow.authoring.phase_lists import resolve_phases
 
             for upstream in resolve_phases([name], workflow.phases):
-                check_follows_gates(upstream, workflow.phases, "start this workflow")
+                check_follows_gates(upstream, workflow.phases, "start this workflow", workflow._rules)
         where = f"after {other!r}"
         if not isinstance(payload, bytes | None):
             raise DefinitionError(f"{where}: `payload` must be of type bytes, not {type(payload).__name__}.")

@@ -11,6 +11,7 @@ Example:
 
 import inspect
 import math
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
@@ -20,6 +21,8 @@ from typing import Any, overload
 from hourglass.workflow.conditions.event_filters import build_event_filter
 from hourglass.workflow.conditions.trigger_conditions import (
     ANY_TOPIC,
+    MAX_VALUE,
+    UINT256_MAX,
     AllOf,
     Always,
     AnyOf,
@@ -44,8 +47,8 @@ from hourglass.workflow.conditions.trigger_conditions import (
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Call, Contract
 from hourglass.workflow.encoding.topics import parse_bytes
-from hourglass.workflow.encoding.value_codecs import BOOL, INT, ValueType
-from hourglass.workflow.handler.context import Context, PhaseReference
+from hourglass.workflow.encoding.value_codecs import BOOL, ValueType
+from hourglass.workflow.handler.context import Context, PhaseReference, without_placeholder
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     Address,
@@ -55,6 +58,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.streams.alarms import Found, empty_encoding, is_alarm
 from hourglass.workflow.streams.decimals import scale, unscale
 
+INTEGER_ABI = re.compile(r"(?P<unsigned>u?)int(?P<bits>[0-9]+)")
 TopicFilter = Contract | Address | bytes | str | int | None
 """A filter for one indexed event parameter: a value of its type, the 32 bytes of its topic, or None for any value."""
 
@@ -83,7 +87,7 @@ class NonEmptyResult:
 
     def __call__(self, context: Context) -> Condition:
         """Return a condition that holds if the result is not empty. No empty result is a nonzero number."""
-        is_found = is_alarm(context.results[self.phase_index] or b"")
+        is_found = is_alarm(without_placeholder(context.results[self.phase_index]) or b"")
         return Always() if is_found else ResultCompare(self.phase_index, Comparison.NOT_EQUAL, 0)
 
 
@@ -368,7 +372,7 @@ def found(phase: PhaseReference[Any] | int) -> Condition | NonEmptyResult:
     index = _phase_index(phase, "checked")
     if isinstance(phase, int) or phase.result_type.python_type is Found:
         return alarm_condition(index)
-    if phase.result_type in (INT, BOOL):
+    if number_range(phase.result_type) is not None:
         return NonZeroResult(index, Comparison.NOT_EQUAL, 0, workflow=phase.workflow)
     if empty_encoding(phase.result_type) is None:
         raise TriggerError(
@@ -556,34 +560,61 @@ def to_condition(given: Condition | PhaseReference[bool] | bool) -> Condition:
     Any other value raises TriggerError.
     """
     if isinstance(given, ComparedPhase):
-        return ResultCompare(given.phase_index, given.comparison, given.value, workflow=given.workflow)
+        return _copy_as(ResultCompare, given)
     if isinstance(given, Condition):
         return given
     if isinstance(given, bool):
         raise TriggerError(
             f"the condition is {given}, because Python has evaluated `==`, `!=` or `not`: write result_equals(phase, "
-            "value), result_differs(phase, value) or not_(phase). Compare a phase itself, not `ctx.result(phase)`."
+            "value), result_differs(phase, value) or not_(phase). For any other test, pass `when` a function that "
+            "returns a bool, and no `timeout`, as in `when(lambda ctx: ctx.result(phase) == …)`."
         )
     returned = getattr(given, "result_type", None)
     if not isinstance(returned, ValueType):
         require_condition(given)  # raises an error that explains how to create a condition
     if returned != BOOL:
         remedy = "compare its result, for example with result_above(phase, value)"
-        if returned != INT:
+        if number_range(returned) is None:
             remedy = f"to act if its result is not empty, write `when=found({given.name})`"
-        raise TriggerError(f"phase {given.name!r} returns {given.result_type.name}, not bool: {remedy}.")
+        raise TriggerError(f"phase {given.name!r} returns {declared_type(given)}, not bool: {remedy}.")
     return ResultCompare(given.index, Comparison.EQUAL, 1, workflow=given.workflow)
 
 
 def compare_phase(phase: PhaseReference[Any], comparison: Comparison, value: int | Decimal) -> Condition:
     """Return the condition for one of the operators `<`, `<=`, `>` and `>=`. Raises TriggerError."""
-    if phase.result_type != INT:
+    if phase.result_type == BOOL or number_range(phase.result_type) is None:
         raise TriggerError(
-            f"phase {phase.name!r} returns {phase.result_type.name}, but only an int or a Decimal can be compared: "
-            "compare it in a later phase that returns a bool."
+            f"phase {phase.name!r} returns {declared_type(phase)}, but only an int or a Decimal can be compared: "
+            f"{describe_function_remedy(phase.name)}."
         )
-    compared = _result_condition(phase, comparison, value)
-    return ComparedPhase(compared.phase_index, comparison, compared.value, workflow=phase.workflow)
+    return _copy_as(ComparedPhase, _result_condition(phase, comparison, value))
+
+
+def describe_function_remedy(name: str) -> str:
+    """Return the advice for a test of this phase's result that the state machine cannot make."""
+    return f"give `when` a function that returns a bool, as in `when(lambda ctx: ctx.result({name}) == …)`"
+
+
+def declared_type(phase: PhaseReference[Any]) -> str:
+    """Return the name of a phase's result type, which for a sized integer is its ABI type."""
+    kind = phase.result_type
+    return kind.abi if kind.layout is not None and kind.layout.kind is int else kind.name
+
+
+def number_range(kind: ValueType[Any]) -> tuple[int, int] | None:
+    """Return the lowest and highest value of an integer type or of bool, or None for any other type."""
+    if kind.abi == BOOL.abi:
+        return 0, 1
+    if (match := INTEGER_ABI.fullmatch(kind.abi)) is None:
+        return None
+    count = 1 << int(match["bits"])
+    return (0, count - 1) if match["unsigned"] else (-count // 2, count // 2 - 1)
+
+
+def _copy_as(kind: type[ResultCompare], test: ResultCompare) -> ResultCompare:
+    return kind(
+        test.phase_index, test.comparison, test.value, workflow=test.workflow, is_unsigned=test.is_unsigned
+    )
 
 
 # ── Argument conversion ─────────────────────────────────────────────────────────────────────────────────
@@ -592,13 +623,27 @@ def compare_phase(phase: PhaseReference[Any], comparison: Comparison, value: int
 def _result_condition(
     phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int | Decimal
 ) -> ResultCompare:
+    if isinstance(value, PhaseReference):
+        raise TriggerError(
+            f"the state machine compares a result only with a constant, not with phase {value.name!r}: give `when` a "
+            f"function that returns a bool, as in `when(lambda ctx: ctx.result({getattr(phase, 'name', '…')}) >= "
+            f"ctx.result({value.name}))`."
+        )
     if isinstance(phase, PhaseReference) and phase.decimals is not None:
         # Zero is the same in every unit.
         value = 0 if type(value) is int and not value else _scale_exactly(value, phase.name, phase.decimals)
     elif isinstance(value, Decimal):
         raise TriggerError(f"{value!r} needs the object of a phase with `decimals`: pass that, or an int.")
     value = int(value) if isinstance(value, bool) else value
-    return ResultCompare(_phase_index(phase, "compared"), comparison, value, workflow=_workflow_of(phase))
+    is_uint256 = isinstance(phase, PhaseReference) and phase.result_type.abi == "uint256"
+    is_unsigned = is_uint256 and type(value) is int and MAX_VALUE < value <= UINT256_MAX
+    return ResultCompare(
+        _phase_index(phase, "compared"),
+        comparison,
+        value - (UINT256_MAX + 1) if is_unsigned else value,
+        workflow=_workflow_of(phase),
+        is_unsigned=is_unsigned,
+    )
 
 
 def _workflow_of(phase: PhaseReference[Any] | int | str) -> str:

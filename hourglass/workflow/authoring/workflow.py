@@ -65,7 +65,7 @@ class Workflow(ContinuousPhases, BranchPhases):
       or a timedelta. Only a stream with `until=True`, a phase with `when=found(…)` and a branch have a default.
     - `after`: the phases that must end before this phase starts, as `Phase` objects or names.
     - `run_if_skipped`: run the phase even if a phase before it was skipped. By default, a phase that follows a branch
-      of `when` is skipped with it, and one that cannot be skipped, such as a COORDINATION phase, may not deliver.
+      of `when` is skipped with it, and one that cannot be skipped, such as a CONTINUOUS phase, is refused.
     - `avs`: the address of the AVS that owns the operator set. Defaults to the state machine's AVS.
     - `required_stake`: the minimum total stake weight that the operator set must have when the phase starts, as
       "100 ether" or an integer. Defaults to the workflow's.
@@ -396,7 +396,7 @@ class Workflow(ContinuousPhases, BranchPhases):
         default_set = self.operator_set
         if owner is None and default_set is not None:
             default_set = new.get(default_set, default_set)
-        return Workflow(
+        copy = Workflow(
             self.name,
             self.timeout,
             list(copies.values()),
@@ -411,6 +411,8 @@ class Workflow(ContinuousPhases, BranchPhases):
             awaited=list(self.awaited),
             awaited_results=list(self.awaited_results),
         )
+        copy._rules = self._rules
+        return copy
 
     @property
     def has_only_tasks(self) -> bool:
@@ -450,6 +452,5 @@ class Workflow(ContinuousPhases, BranchPhases):
                     "remove `overlap`."
                 )
         check_starts(self.phases, len(self.schedules) + len(self.awaited) + len(self.awaited_results))
-        return compile_workflow(
-            self.name, parse_seconds(self.timeout, "the workflow", "its timeout"), self.phases
-        )
+        timeout_s = parse_seconds(self.timeout, "the workflow", "its timeout")
+        return compile_workflow(self.name, timeout_s, self.phases, self._rules)

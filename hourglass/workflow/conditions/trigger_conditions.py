@@ -196,6 +196,8 @@ class ResultCompare:
     value: int
     workflow: str = field(default="", kw_only=True, compare=False, repr=False)
     """The name of the phase's workflow, if the author passed a phase object. It is not stored."""
+    is_unsigned: bool = field(default=False, kw_only=True, compare=False, repr=False)
+    """True if a negative `value` stands for the uint256 with the same bits. It is not stored."""
 
     def __post_init__(self) -> None:
         _require_int_in_range(self.phase_index, "a phase's index", 0, UINT32_MAX)
@@ -557,6 +559,8 @@ def _condition_phrase(condition: Condition) -> str:
             return f"any of ({'; '.join(map(_condition_phrase, conditions))}) holds"
         case Not() if (index := alarm_phase_of(condition)) is not None:
             return f"phase {index} has found an alarm"
+        case Not(Always()):
+            return "the workflow's code returns True"
         case Not(child):
             return f"it is not true that {_condition_phrase(child)}"
 

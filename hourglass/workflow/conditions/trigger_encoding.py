@@ -259,7 +259,7 @@ def encode_filtered_condition(condition: Condition) -> tuple[bytes, bytes]:
     TriggerError if the condition is invalid.
     """
     places = [place for place, leaf in enumerate(leaves_of(condition)) if isinstance(leaf, FilteredEvent)]
-    plain = _map_leaves(
+    plain = map_leaves(
         condition,
         lambda leaf: ChainEvent(leaf.emitter, leaf.topics) if isinstance(leaf, FilteredEvent) else leaf,
     )
@@ -283,7 +283,7 @@ def decode_filtered_condition(encoded: bytes, places: bytes, dependencies: Itera
 
     _require_size(encoded)
     plain = _decode(encoded, frozenset(dependencies), _ComplexityLimiter(allows_calls=True), 1)
-    return _map_leaves(plain, filtered)
+    return map_leaves(plain, filtered)
 
 
 def filtered_event_at(condition: Condition, place: int) -> FilteredEvent:
@@ -295,17 +295,17 @@ def filtered_event_at(condition: Condition, place: int) -> FilteredEvent:
 
 def with_computed(stored: Condition, computed: Condition) -> Condition:
     """Return a stored condition with its placeholder replaced by the condition that the workflow's code computed."""
-    return _map_leaves(stored, lambda leaf: computed if isinstance(leaf, DynamicCondition) else leaf)
+    return map_leaves(stored, lambda leaf: computed if isinstance(leaf, DynamicCondition) else leaf)
 
 
-def _map_leaves(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:
+def map_leaves(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:
     """Return a copy of the condition with `change` applied to each leaf, from left to right."""
     match condition:
         case AllOf(conditions):
-            return AllOf(tuple(_map_leaves(child, change) for child in conditions))
+            return AllOf(tuple(map_leaves(child, change) for child in conditions))
         case AnyOf(conditions):
-            return AnyOf(tuple(_map_leaves(child, change) for child in conditions))
+            return AnyOf(tuple(map_leaves(child, change) for child in conditions))
         case Not(child):
-            return Not(_map_leaves(child, change))
+            return Not(map_leaves(child, change))
         case _:
             return change(condition)

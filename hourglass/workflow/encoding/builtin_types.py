@@ -1,6 +1,6 @@
-"""Lets serializers take a subclass of `bytes`, `str` or `tuple` for the built-in type that earlier releases gave."""
+"""Lets serializers take our subclass of a built-in type for that type itself, which earlier releases gave."""
 
-BUILTIN_TYPES = (bytes, str, tuple)
+BUILTIN_TYPES = (bytes, int, str, tuple)
 
 
 class PassesAsBuiltin(type):

@@ -17,6 +17,7 @@ from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.encoding.abi import parse_type
 from hourglass.workflow.encoding.addresses import AddressText, make_comparable
 from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, HexText
+from hourglass.workflow.encoding.scaled_integers import ScaledInteger
 from hourglass.workflow.encoding.struct_layout import Layout, layout_of, needs_layout
 from hourglass.workflow.identifiers import Address, HasAddress
 
@@ -89,6 +90,8 @@ class ValueType(Generic[T]):
             value = bytes(value)  # Handlers treat an address such as `ctx.operator` as bytes.
         if isinstance(value, AddressText | HexText):
             value = str(value)
+        if isinstance(value, ScaledInteger):
+            value = int(value)
         if type(value) is not (get_origin(self.python_type) or self.python_type):
             raise HandlerError(
                 Reason.HANDLER_WRONG_TYPE,
@@ -369,6 +372,8 @@ def _declared_type(value: object) -> type:
         return Address
     if isinstance(value, ComparableBytes):
         return bytes
+    if isinstance(value, ScaledInteger):
+        return int
     return str if isinstance(value, AddressText | HexText) else type(value)
 
 

@@ -9,10 +9,13 @@ from typing import Any, Generic, TypeVar
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding.addresses import make_comparable
 from hourglass.workflow.encoding.comparable_bytes import with_comparable_bytes
+from hourglass.workflow.encoding.scaled_integers import mark_scaled
 from hourglass.workflow.encoding.value_codecs import ValueType, decode_struct
 from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.handler.http_access import HttpAccess, HttpSession
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.limits import SKIPPED_RESULT
+from hourglass.workflow.rules import Rules, current_rules
 from hourglass.workflow.starting_event import (
     EventPosition,
     StartingEvent,
@@ -77,7 +80,7 @@ class PhaseReference(Generic[T]):
         """
         if self.decimals is None:
             raise ValueError(f"phase {self.name!r} states no `decimals`")
-        if type(value) is not int:
+        if not isinstance(value, int) or isinstance(value, bool):
             raise ValueError(f"expected a certified int of phase {self.name!r}, not {type(value).__name__}")
         return unscale(value, self.decimals)
 
@@ -216,7 +219,7 @@ class Context(HttpAccess):
         if raw is None:
             raise NoResultError(f"phase {phase.name!r} ended without a result")
         value: T = make_comparable(phase.result_type.decode(raw))
-        return value
+        return value if phase.decimals is None else mark_scaled(value, phase.name)
 
     def has_result(self, phase: PhaseReference[T]) -> bool:
         """Check whether an earlier phase produced a result.
@@ -251,7 +254,7 @@ class Context(HttpAccess):
             )
         if phase.index not in self.results:
             raise KeyError(f"phase {phase.name!r} is not in this phase's `after`")
-        return self.results[phase.index]
+        return without_placeholder(self.results[phase.index])
 
     def _upstream_result(self, phase: PhaseReference[T]) -> bytes | None:
         """Return the result of a phase in another workflow, provided that the result started this execution. Otherwise
@@ -292,6 +295,11 @@ class SpeculativeContext(Context):
     def _deny_read(self, name: str) -> None:
         self.denied_reads.append(ChainReadError(Reason.NOT_AHEAD, f"The handler reads `ctx.{name}`."))
         raise self.denied_reads[-1]
+
+
+def without_placeholder(result: bytes | None) -> bytes | None:
+    """Return a certified result, or None for the one that stands for a skipped observation."""
+    return None if result == SKIPPED_RESULT and current_rules() >= Rules.CHECKED else result
 
 
 def _is_same_phase(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool:

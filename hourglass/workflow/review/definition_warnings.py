@@ -6,16 +6,18 @@ Each rule checks one problem and describes its consequence. Checks that need cha
 
 import dis
 import inspect
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import Enum
-from types import CodeType, FunctionType
+from types import CodeType
 from typing import Any
 
 from hourglass.errors import HandlerError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.call_expiry import warn_of_expiry
-from hourglass.workflow.authoring.gates import ignored_gates
+from hourglass.workflow.authoring.gate_checks import ignored_gates
+from hourglass.workflow.authoring.named_phases import names_used_by
+from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.stake_tolerance import ManipulationMethod, stake_tolerance
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.authoring.workflow import Workflow
@@ -267,7 +269,7 @@ def _warn_unshared_block(phase: Phase[Any], phase_definition: PhaseDefinition) -
     is_exact = phase.tolerance == ValueTolerance() or phase.reducer is identical
     reads_head = PLANS[phase.phase_type].ticks and not depth_of(phase_definition)
     is_allowed = allows_depth(phase_definition.is_stream, alarm_plan_of(phase_definition) is not None)
-    if is_exact and reads_head and is_allowed and "chain" in _names_used_by(phase.handler):
+    if is_exact and reads_head and is_allowed and "chain" in names_used_by(phase.handler):
         yield (
             "Operators must observe equal values, but each reads its own head block. A lagging endpoint can split a "
             f"tick, and an orphaned block can decide it. Set `depth={SUGGESTED_DEPTH}`, which delays each value by "
@@ -314,7 +316,7 @@ def _warn_unchecked_results(
     if not optional:
         return
     code = (phase.handler, phase.watch, phase.when)
-    names = set().union(*(_names_used_by(function) for function in code if function is not None))
+    names = set().union(*(names_used_by(function) for function in code if function is not None))
     if RESULT_METHOD in names and not names & RESULT_GUARD_NAMES:
         listed = ", ".join(repr(workflow.phases[index].name) for index in optional)
         yield (
@@ -327,14 +329,14 @@ def _warn_ignored_gates(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
     """Warn about a phase that delivers although an earlier phase has no result, unless its handler checks for that."""
-    settings, names = phase.settings, _names_used_by(phase.handler)
+    settings, names = phase.settings, names_used_by(phase.handler)
     if (
         settings.run_if_skipped
         or names & RESULT_GUARD_NAMES
         or not (settings.consumer or settings.remote_consumers)
     ):
         return
-    gates = {gate.index for gate in ignored_gates(phase, workflow.phases)}
+    gates = {gate.index for gate in ignored_gates(phase, Requirements(workflow.phases))}
     if RESULT_METHOD not in names:
         unguarded = set(phase_definition.dependencies) - _guaranteed_results(phase, phase_definition)
         gates |= {index for index in unguarded if workflow.phases[index].settings.on_failure == "continue"}
@@ -375,27 +377,6 @@ def _may_lack_result(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
     if phase.options.skip_if_unmet or phase.options.on_failure is FailurePolicy.CONTINUE:
         return True
     return phase.fallback is not None and _may_lack_result(definition, phase.fallback)
-
-
-def _names_used_by(function: Callable[..., Any]) -> set[str]:
-    """Return all names that a function uses. If it refers to other functions in the same module, their names are
-    collected too, recursively.
-    """
-    names: set[str] = set()
-    functions = [first] if isinstance(first := inspect.unwrap(function), FunctionType) else []
-    for current in functions:  # the list grows
-        used, module = code_names(current.__code__), current.__globals__
-        names |= used
-        for helper in map(module.get, used):
-            if isinstance(helper, FunctionType) and helper.__globals__ is module and helper not in functions:
-                functions.append(helper)
-    return names
-
-
-def code_names(code: CodeType) -> set[str]:
-    """Return the names used by a code object and its nested functions."""
-    inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
-    return set(code.co_names).union(*map(code_names, inner))
 
 
 def _warn_non_numeric_comparison(
@@ -477,7 +458,7 @@ def _compares_first_dependency(phase: Phase[Any], phase_definition: PhaseDefinit
 def _warn_unwatched_approvals(phase: Phase[Any], phase_definition: PhaseDefinition) -> Iterator[str]:
     if phase.watch is not None or phase_definition.options.trigger_mode is not TriggerMode.OPERATORS:
         return
-    if phase.when is not None and APPROVAL_FUNCTION in _names_used_by(phase.when):
+    if phase.when is not None and APPROVAL_FUNCTION in names_used_by(phase.when):
         yield (
             "Its condition may need approvals, which operators only get from `watch`: add one that "
             "returns them."

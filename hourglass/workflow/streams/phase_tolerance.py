@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.encoding.abi import WORD
-from hourglass.workflow.limits import MAX_ACTION_BYTES
+from hourglass.workflow.limits import MAX_ACTION_BYTES, SKIPPED_RESULT
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers.tolerance import (
     TOLERANCE_PREFIX,
@@ -73,7 +73,7 @@ def find_deviation(phase: PhaseDefinition, observation: bytes, result: bytes) ->
 
     Both are encoded as operators sign them. An unreadable tolerance or value is a deviation.
     """
-    if not compares_own_observation(phase):
+    if not compares_own_observation(phase) or observation == result == SKIPPED_RESULT:
         return None
     if (tolerance := tolerance_of(phase)) is None:
         return "this release cannot read the phase's tolerance"

@@ -1,6 +1,7 @@
 """Branches compile to conditions that the state machine decides as Python would decide an `if`."""
 
 import random
+import re
 from decimal import Decimal
 from itertools import combinations, product
 from textwrap import indent
@@ -28,7 +29,7 @@ from hourglass import (
 )
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.compiling import validate_dynamic_condition
-from hourglass.workflow.conditions.exclusion import exclude_each_other
+from hourglass.workflow.conditions.published_exclusion import exclude_each_other
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.encoding.value_codecs import INT
@@ -364,9 +365,7 @@ def test_a_gate_that_is_defined_after_its_payout_is_refused(later):
         other = "kyc" if later == "dependency" else plain(flow, "between", "kyc")
         plain(flow, "payout", flow.when(price < 97, name="gate")(text), other, deliver_to=SINK)
         flow.when(price > 5, name="kyc")(text)
-    assert "it can deliver its result even if" in refusal(flow) or "cannot be skipped with 'kyc'" in refusal(
-        flow
-    )
+    assert re.search("it can deliver its result even if|cannot be skipped with '(kyc|rain)'", refusal(flow))
 
 
 @pytest.mark.parametrize("lists_gate", [False, True])
@@ -625,12 +624,6 @@ def test_a_phase_with_decimals_is_compared_in_its_own_unit():
         ),
         (lambda flow, price: flow.otherwise(price), "a phase that `when` has added"),
         (lambda flow, price: flow.otherwise("price"), "a phase that `when` has added"),
-        (
-            lambda flow, price: plain(
-                flow, "all", *(flow.when(price > n, name=f"b{n}")(text) for n in range(9))
-            ),
-            "run_if_skipped",
-        ),
     ],
 )
 def test_a_slip_is_refused_with_its_remedy(slip, remedy):

@@ -96,6 +96,11 @@ DROPPED_CONDITION = CodeRule(
     "is evaluated by Python when the file loads, so only one side becomes the condition",
     "write `all_of(…)` for `and`, and `any_of(…)` for `or`",
 )
+MIXED_UNITS = CodeRule(
+    "units",
+    "mixes a result that is scaled by its `decimals` with a number that is not",
+    "convert the result, as in `price.to_decimal(ctx.result(price))`",
+)
 NEVER_MATCHES = CodeRule(
     "filter",
     "can never match",

@@ -1,10 +1,12 @@
-"""Proves from their conditions that two phases of an execution never both have a result."""
+"""Release 0.9.0's proof that two phases never both have a result. It misses some cases, and must not change.
 
-from collections.abc import Iterator, Sequence
+The definitions of published releases depend on what it finds. `outcomes` has the exact test.
+"""
 
+from collections.abc import Sequence
+
+from hourglass.workflow.conditions.forms import conjuncts, opposite
 from hourglass.workflow.conditions.trigger_conditions import (
-    AllOf,
-    AnyOf,
     Condition,
     HasResult,
     Not,
@@ -14,28 +16,6 @@ from hourglass.workflow.conditions.trigger_conditions import (
 )
 from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.identifiers import PhaseIndex
-
-
-def conjuncts(condition: Condition | None) -> Iterator[Condition]:
-    """Yield the parts that must all hold for the condition to hold."""
-    if isinstance(condition, AllOf):
-        for part in condition.conditions:
-            yield from conjuncts(part)
-    elif condition is not None:
-        yield condition
-
-
-def opposite(condition: Condition) -> Condition:
-    """Return the negation in a form that is nested at most one level deeper, by De Morgan's laws."""
-    match condition:
-        case Not(part):
-            return part
-        case AllOf(parts):
-            return AnyOf(tuple(map(opposite, parts)))
-        case AnyOf(parts):
-            return AllOf(tuple(map(opposite, parts)))
-        case _:
-            return Not(condition)
 
 
 def exclude_each_other(first: PhaseIndex, second: PhaseIndex, conditions: Sequence[Condition | None]) -> bool:

@@ -1,0 +1,90 @@
+"""Builds the `bool` phase that the compiler puts before a branch whose test the state machine cannot make."""
+
+from dataclasses import replace
+from typing import Any
+
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
+from hourglass.workflow.authoring.authored_phase import (
+    Handler,
+    Phase,
+    PhaseSettings,
+    Stated,
+    When,
+    call_when_function,
+    checkable,
+)
+from hourglass.workflow.authoring.named_phases import split_named_phases
+from hourglass.workflow.authoring.phase_lists import Phases
+from hourglass.workflow.conditions.trigger_conditions import Always, Comparison, Condition, ResultCompare
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
+from hourglass.workflow.encoding.value_codecs import BOOL, type_name
+from hourglass.workflow.handler.context import Context
+from hourglass.workflow.phase_arguments import parse_seconds
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.validation import MAX_NAME_BYTES
+
+SUFFIX = "_condition"
+
+
+def build_decision(branch: Phase[Any], condition: Condition) -> Phase[bool]:
+    """Return a phase that evaluates a condition on results, which is too long for the state machine."""
+
+    async def decide(ctx: Context) -> bool:
+        return evaluate_from_results(condition, ctx.results.items()) is True
+
+    decision = _build_phase(branch, decide)
+    return replace(decision, settings=replace(decision.settings, run_if_skipped=True), _returns=condition)
+
+
+def build_test(branch: Phase[Any], function: When, earlier: Phases) -> Phase[bool]:
+    """Return a phase that runs the author's function, which must return a bool."""
+
+    async def test(ctx: Context) -> bool:
+        if isinstance(given := await call_when_function(function, ctx), bool):
+            return given
+        raise HandlerError(
+            Reason.HANDLER_WRONG_TYPE,
+            f"The condition of {branch.name!r} returned {type_name(given)}, not a bool. If it returns a condition to "
+            "wait for, give the branch a `timeout`.",
+        )
+
+    test.__wrapped__ = function  # type: ignore[attr-defined]  # Reviews and errors then show the author's code.
+    required, checked = (tuple(each.name for each in part) for part in split_named_phases(function, earlier))
+    return replace(_build_phase(branch, test), _stated=Stated(required=required, checked=checked))
+
+
+def returned_true(decision: Phase[bool]) -> Condition:
+    """Return the condition that such a phase has returned True."""
+    return ResultCompare(decision.index, Comparison.EQUAL, 1, workflow=decision.workflow)
+
+
+def _build_phase(branch: Phase[Any], handler: Handler[bool]) -> Phase[bool]:
+    own = branch.settings
+    stem = branch.name.encode()[: MAX_NAME_BYTES - len(SUFFIX)].decode(errors="ignore")
+    settings = PhaseSettings(
+        own.operator_set,
+        own.threshold,
+        parse_seconds(ACTION_TIMEOUT, branch.name, "its timeout"),
+        own.after,
+        own.avs,
+        own.required_stake,
+        own.attempts,
+        run_if_skipped=own.run_if_skipped,
+    )
+    return Phase(
+        name=stem + SUFFIX,
+        index=branch.index,
+        workflow=branch.workflow,
+        # Only a CONDITIONAL phase can have the threshold "none".
+        phase_type=PhaseType.CONDITIONAL,
+        trigger_condition=encode(Always()),
+        skip_if_unmet=True,
+        handler=checkable(handler),
+        value_type=BOOL,
+        result_type=BOOL,
+        settings=settings,
+        permissions=branch.permissions,
+    )

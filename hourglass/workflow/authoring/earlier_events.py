@@ -1,0 +1,48 @@
+"""Decides which waits see the events that came before their phase started."""
+
+from dataclasses import replace
+from typing import Any
+
+from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
+from hourglass.workflow.authoring.named_phases import names_used_by
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases
+from hourglass.workflow.authoring.triggers import NonEmptyResult, chain_event
+from hourglass.workflow.conditions.trigger_conditions import ANY_TOPIC, ChainEvent
+from hourglass.workflow.conditions.trigger_rules import chain_events
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
+
+
+def with_earlier_events(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
+    """Mark a wait as seeing every event since the execution started, unless a wait before it may take the same one."""
+    is_computed = phase.when is not None and not isinstance(phase.when, FixedCondition | NonEmptyResult)
+    if phase.trigger_mode is TriggerMode.SOURCE or not (is_computed or awaited_events(phase)):
+        return phase
+    own = awaited_events(phase)
+    others = (event for other in list_ancestors(phase, earlier) for event in awaited_events(other))
+    if any(_may_match_the_same_log(event, other) for other in others for event in own):
+        return phase
+    return replace(phase, metadata=phase.metadata + EARLIER_EVENTS_MARKER)
+
+
+def awaited_events(phase: Phase[Any]) -> list[ChainEvent | None]:
+    """Return the events that a phase waits for. None stands for one that a function chooses."""
+    if chain_event.__name__ in names_used_by(phase.when):
+        return [None]
+    return [] if phase._stated.condition is None else list(chain_events(phase._stated.condition))
+
+
+def list_ancestors(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
+    """Return the phases that must end before this one starts."""
+    found = resolve_phases(phase.settings.after, phases)
+    for other in found:  # the list grows
+        found += [each for each in resolve_phases(other.settings.after, phases) if each not in found]
+    return found
+
+
+def _may_match_the_same_log(first: ChainEvent | None, second: ChainEvent | None) -> bool:
+    if first is None or second is None:
+        return True
+    pairs = zip(first.topics, second.topics, strict=False)
+    return first.emitter == second.emitter and all(
+        one == other or ANY_TOPIC in (one, other) for one, other in pairs
+    )

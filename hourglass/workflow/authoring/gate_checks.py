@@ -1,0 +1,179 @@
+"""Checks a finished workflow for phases that would not run as their author wrote them."""
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, NamedTuple
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring import published_gates
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.comparisons import find_misread_comparisons
+from hourglass.workflow.authoring.gates import NEVER_RUNS, follows_guarded_phase
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
+from hourglass.workflow.authoring.requirements import Requirements, can_be_skipped, known_condition
+from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold
+from hourglass.workflow.conditions.trigger_rules import approvers
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.phases import PLANS, PhaseType
+from hourglass.workflow.rules import Rules
+
+DELIVERING = "deliver its result"
+
+
+class Fault(NamedTuple):
+    """A reason to refuse a workflow."""
+
+    phase: Phase[Any]
+    rule: str
+    text: str
+    is_new: bool = False
+    """True if release 0.9.0 has no such check, so that only the rules 2 refuse the workflow."""
+
+
+def check_gates(phases: Phases, rules: Rules) -> None:
+    """Raise DefinitionError if a phase would not run as written, unless the workflow's rules tolerate that."""
+    if rules is Rules.AS_PUBLISHED:
+        published_gates.check_gates(phases)
+    elif rules >= Rules.CHECKED or is_corrected(phases):
+        for fault in find_faults(phases, rules):
+            if rules >= Rules.CHECKED or not fault.is_new:
+                raise DefinitionError(fault.text)
+
+
+def check_follows_gates(phase: Phase[Any], phases: Phases, action: str, rules: Rules) -> None:
+    """Raise DefinitionError if the phase has a result even after a skipped branch."""
+    if rules is Rules.AS_PUBLISHED or (rules is Rules.UNSTATED and not is_corrected(phases)):
+        published_gates.check_follows_gates(phase, phases, action)
+        return
+    for fault in _find_escapes(phase, Requirements(phases), action):
+        raise DefinitionError(fault.text)
+
+
+def is_corrected(phases: Phases) -> bool:
+    """Return True if release 0.9.0 would refuse these phases of a project without `rules`, or run them differently."""
+    if any(phase._is_corrected for phase in phases):
+        return True
+    try:
+        published_gates.check_gates(phases)
+    except DefinitionError:
+        return True
+    return False
+
+
+def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
+    """Yield the faults of a workflow whose definition is valid."""
+    if not any(phase.trigger_condition for phase in phases):
+        return
+    requirements = Requirements(phases)
+    arms = {
+        arm.name
+        for phase in phases
+        if phase._branch and phase._branch.previous
+        for arm in (phase, phase._branch.previous)
+    }
+    for phase in phases:
+        if phase.settings.consumer or phase.settings.remote_consumers:
+            yield from _find_escapes(phase, requirements, DELIVERING)
+        if any(fallback.name in arms for fallback in with_fallbacks(phase, phases)[1:]):
+            text = "an `otherwise` or its branch cannot be a fallback: use another phase."
+            yield Fault(phase, "alternative_as_fallback", f"phase {phase.name!r}: {text}")
+        yield from _find_unmet_requirements(phase, requirements, rules)
+        for text in find_misread_comparisons(phase, phase._stated.written, phases):
+            yield Fault(phase, "misread_comparison", f"phase {phase.name!r}: {text}", is_new=True)
+        if requirements.outcomes.runs(phase.index) is FALSE:
+            yield Fault(phase, "never_runs", f"phase {phase.name!r} {NEVER_RUNS}", is_new=True)
+
+
+def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rules: Rules) -> Iterator[Fault]:
+    """Check the phase's condition again, now that every dependency and fallback is defined."""
+    phases, outcomes = requirements.phases, requirements.outcomes
+    if phase._branch is None and not follows_guarded_phase(phase, phases, rules):
+        return
+    possible = outcomes.reaches(requirements.indices(phase.settings.after))
+    needs = list(requirements.of(phase))
+    wanted = possible & all_hold(need.holds for need in needs) & outcomes.may_hold(phase._stated.condition)
+    actual = possible & outcomes.may_hold(known_condition(phase))
+    is_enforced = phase._branch is not None and can_be_skipped(phase)
+    unmet = [need.gate for need in needs if not (actual if is_enforced else possible).implies(need.holds)]
+    if not unmet and (actual is wanted or not is_enforced):
+        return
+    gate = phases[next((index for index in unmet if index is not None), phase.index)]
+    subject = f"phase {phase.name!r} cannot be skipped with {gate.name!r}."
+    if gate is phase:
+        subject = f"phase {phase.name!r} would be skipped in the wrong cases."
+    yield Fault(phase, "ignores_skip", f"{subject} {_advise(phase, gate)}")
+
+
+def _advise(phase: Phase[Any], gate: Phase[Any]) -> str:
+    anyway = "To run it anyway, add `run_if_skipped=True`."
+    if can_be_skipped(phase):
+        return f"Define the phases that it lists, and their fallbacks, before it. {anyway}"
+    if PLANS[phase.phase_type].ticks:
+        return f"Move it to a workflow that starts `after` {gate.name!r}. {anyway}"
+    if phase.phase_type is PhaseType.AGGREGATION:
+        return f"Combine the results in the handler of an `aggregation` phase. {anyway}"
+    if phase._stated.condition is not None and approvers(phase._stated.condition):
+        return (
+            "Record the approval in your contract, and wait for it with "
+            f"`when(call_returns_true(…), after=[{gate.name}], timeout=…)`, as the guide to conditions shows."
+        )
+    return (
+        f"Write it as `when(…, after=[{gate.name}], timeout=…)`. Or give it `skip_if_unmet=True`, and with a trigger "
+        f"source, repeat the condition of {gate.name!r} instead of listing that phase. {anyway}"
+    )
+
+
+def _find_escapes(phase: Phase[Any], requirements: Requirements, action: str) -> Iterator[Fault]:
+    """Yield a fault if the phase would act after a skipped branch."""
+    later = "Do that in a later `immediate` phase"
+    if phase._gate is not None:
+        text = (
+            f"it can {action} even if it is skipped, because operators then certify a placeholder. {later}."
+        )
+        yield Fault(phase, "ignores_skip", f"phase {phase.name!r}: {text}")
+    for gate in ignored_gates(phase, requirements):
+        if any(each._branch for each in (phase, *with_fallbacks(gate, requirements.phases))):
+            is_skippable = can_be_skipped(phase) and not PLANS[phase.phase_type].observes
+            yield Fault(
+                phase,
+                "ignores_skip",
+                f"phase {phase.name!r}: it can {action} even if {gate.name!r} is skipped or has no result. "
+                f"{'Add' if is_skippable else f'{later}, and add'} {gate.name!r} to its `after`, and define it and its "
+                "fallbacks first. If this is intended, add `run_if_skipped=True`.",
+            )
+
+
+def ignored_gates(phase: Phase[Any], requirements: Requirements) -> list[Phase[Any]]:
+    """Return the direct and indirect dependencies whose skip nothing on the way to the phase provides for."""
+    phases, outcomes, entered = requirements.phases, requirements.outcomes, set[Phase[Any]]()
+
+    @cache
+    def ignored_by(current: Phase[Any]) -> frozenset[tuple[PhaseIndex, Formula]]:
+        if current in entered:  # `compile` rejects a cycle
+            return frozenset()
+        entered.add(current)
+        named = resolve_phases(_list_stated_names(current), phases)
+        ignored = {
+            each for other in resolve_phases(current.settings.after, phases) for each in ignored_by(other)
+        }
+        if current._branch and can_be_skipped(current) and not current.settings.run_if_skipped:
+            ignored = {(gate, holds) for gate, holds in ignored if phases[gate] not in named}
+        else:
+            ignored |= {
+                (need.gate, need.holds) for need in requirements.gates_of(current) if need.gate is not None
+            }
+        goes_on = outcomes.runs(current.index) if current is phase else outcomes.is_taken(current.index)
+        return frozenset((gate, holds) for gate, holds in ignored if not goes_on.implies(holds))
+
+    gates = set() if phase.settings.run_if_skipped else {gate for gate, _ in ignored_by(phase)}
+    return [phases[gate] for gate in sorted(gates)]
+
+
+def _list_stated_names(phase: Phase[Any]) -> list[str]:
+    previous, stated = phase._branch.previous if phase._branch else None, phase._stated
+    return [
+        *stated.after,
+        *stated.required,
+        *stated.checked,
+        *(_list_stated_names(previous) if previous else ()),
+    ]

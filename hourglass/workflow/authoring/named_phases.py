@@ -1,0 +1,146 @@
+"""Finds the phases and conditions that an author's function names, from its bytecode.
+
+Only global and enclosing names count. A definition's hash depends on the outcome, so it must be the same with every
+version of Python.
+"""
+
+import dis
+import inspect
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from decimal import Decimal
+from functools import lru_cache
+from types import CodeType, FunctionType
+from typing import Any, NamedTuple
+
+from hourglass.workflow.authoring import triggers
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.encoding.calls import Contract
+
+READING_METHODS = ("result", "has_result")
+CONSTRUCTORS = frozenset(
+    name
+    for name, value in vars(triggers).items()
+    if isinstance(value, FunctionType) and value.__module__ == triggers.__name__
+)
+
+
+class Use(NamedTuple):
+    """One load of a global or enclosing variable."""
+
+    value: object
+    method: str | None
+    """The attribute that is loaded just before it, such as `result` in `ctx.result(price)`."""
+    attribute: str | None
+    """The attribute that is loaded from it."""
+
+    @property
+    def is_bare_phase(self) -> bool:
+        """True for a phase that is compared, or passed to a constructor of conditions."""
+        return isinstance(self.value, Phase) and self.method not in READING_METHODS and not self.attribute
+
+
+def list_uses(function: object) -> Iterator[Use]:
+    """Yield the variables that a function loads, or nothing for another kind of callable."""
+    unwrapped = inspect.unwrap(function) if callable(function) else None
+    if not isinstance(unwrapped, FunctionType):
+        return
+    scopes = {"LOAD_GLOBAL": unwrapped.__globals__, "LOAD_DEREF": _list_enclosed(unwrapped)}
+    for scope, name, method, attribute in _list_loads(unwrapped.__code__):
+        yield Use(scopes[scope].get(name), method, attribute)
+
+
+def list_variables(function: FunctionType) -> dict[str, object]:
+    """Return the global and enclosing variables of a function."""
+    return function.__globals__ | _list_enclosed(function)
+
+
+def _list_enclosed(function: FunctionType) -> dict[str, Any]:
+    enclosed = {}
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        with suppress(ValueError):  # the variable has no value yet
+            enclosed[name] = cell.cell_contents
+    return enclosed
+
+
+def results_used_by(
+    phase: Phase[Any], earlier: Sequence[Phase[Any]]
+) -> tuple[set[Phase[Any]], set[Phase[Any]]]:
+    """Return the earlier phases whose results the code reads, and those that the condition's function needs."""
+    uses = [use for function in (phase.handler, phase.watch, phase.when) for use in list_uses(function)]
+    read = {
+        other for other in earlier for use in uses if use.value is other and use.method in READING_METHODS
+    }
+    return read, set(split_named_phases(phase.when, earlier)[0])
+
+
+def split_named_phases(
+    function: object, earlier: Sequence[Phase[Any]]
+) -> tuple[list[Phase[Any]], list[Phase[Any]]]:
+    """Return the phases that a function names without calling `has_result` for them, and those for which it does."""
+    uses = list(list_uses(function))
+    named = [other for other in earlier if any(use.value is other for use in uses)]
+    checked = [
+        other for other in named if any(use.value is other and use.method == "has_result" for use in uses)
+    ]
+    return [other for other in named if other not in checked], checked
+
+
+def names_used_by(function: object) -> set[str]:
+    """Return all names that a function uses, also through the functions of its own module."""
+    return {name for each in with_helpers(function) for name in code_names(each.__code__)}
+
+
+def code_names(code: CodeType) -> set[str]:
+    """Return the names used by a code object and its nested functions."""
+    inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
+    return set(code.co_names).union(*map(code_names, inner))
+
+
+def builds_condition(function: object) -> bool:
+    """Return True if a function names a condition or a constructor of one, or if its code is unknown."""
+    functions = with_helpers(function)
+    uses = [use for each in functions for use in list_uses(each)]
+    return not functions or any(
+        use.is_bare_phase
+        or isinstance(use.value, Condition)
+        or (isinstance(use.value, FunctionType) and use.value.__module__ == triggers.__name__)
+        or (inspect.ismodule(use.value) and use.attribute in CONSTRUCTORS)
+        for use in uses
+    )
+
+
+def cannot_build_condition(function: object) -> bool:
+    """Return True if a function names only results, constants and contracts, from which no condition can come."""
+    plain = Phase | Contract | int | str | bytes | Decimal | None
+    values = (use.value for use in list_uses(function))
+    return not builds_condition(function) and all(
+        each is Decimal or isinstance(each, plain) for each in values
+    )
+
+
+def with_helpers(function: object) -> list[FunctionType]:
+    """Return a function with those of its module that it uses, or nothing for another kind of callable."""
+    first = inspect.unwrap(function) if callable(function) else None
+    functions = [first] if isinstance(first, FunctionType) else []
+    for current in functions:  # the list grows
+        module = current.__globals__
+        for helper in map(module.get, code_names(current.__code__)):
+            if isinstance(helper, FunctionType) and helper.__globals__ is module and helper not in functions:
+                functions.append(helper)
+    return functions
+
+
+@lru_cache(256)
+def _list_loads(code: CodeType) -> tuple[tuple[str, str, str | None, str | None], ...]:
+    fillers = ("EXTENDED_ARG", "NOP", "PUSH_NULL")
+    steps = [step for step in dis.get_instructions(code) if step.opname not in fillers]
+    attributes = [step.argval if step.opname in ("LOAD_METHOD", "LOAD_ATTR") else None for step in steps]
+    loads = [
+        (step.opname, step.argval, before, after)
+        for step, before, after in zip(steps, [None, *attributes], [*attributes[1:], None], strict=False)
+        if step.opname in ("LOAD_GLOBAL", "LOAD_DEREF")
+    ]
+    nested = (constant for constant in code.co_consts if isinstance(constant, CodeType))
+    return *loads, *(load for inner in nested for load in _list_loads(inner))

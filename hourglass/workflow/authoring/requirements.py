@@ -1,0 +1,109 @@
+"""States what a phase needs from the phases before it, as docs/reference/meaning.md defines it."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any, NamedTuple
+
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.comparisons import stored_range
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
+from hourglass.workflow.conditions.forms import conjuncts, join_any, opposite, tested_phases
+from hourglass.workflow.conditions.formulas import Formula, any_holds
+from hourglass.workflow.conditions.outcomes import Outcomes, Step
+from hourglass.workflow.conditions.trigger_conditions import Condition, HasResult
+from hourglass.workflow.conditions.trigger_encoding import with_computed
+from hourglass.workflow.definition import FailurePolicy, TriggerMode
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.phases import PLANS
+
+POLICIES = {"fail": FailurePolicy.FAIL_EXECUTION, "continue": FailurePolicy.CONTINUE}
+
+
+class Requirement(NamedTuple):
+    """One thing that must hold, or the phase is skipped."""
+
+    holds: Formula
+    plain: Condition
+    """The usual way to test it. It is wrong if, for example, a phase can fail without being skipped."""
+    gate: PhaseIndex | None = None
+    """The phase that it is about, or None for the test of an earlier alternative."""
+
+
+def can_be_skipped(phase: Phase[Any]) -> bool:
+    """Return True if the phase can take a further condition. Only operators can check `HasResult`."""
+    plan = PLANS[phase.phase_type]
+    if plan.gated:
+        return phase.skip_if_unmet and phase.trigger_mode is TriggerMode.OPERATORS
+    return not plan.ticks and (plan.observes or phase.reducer is None)
+
+
+def known_condition(phase: Phase[Any]) -> Condition | None:
+    """Return the phase's whole condition, including a part that the definition cannot store."""
+    stored, own = phase._gate or stored_condition(phase), phase._stated.condition
+    return stored if stored is None or own is None or phase.when is None else with_computed(stored, own)
+
+
+class Requirements:
+    """The requirements of the phases that follow these."""
+
+    def __init__(self, phases: Phases) -> None:
+        self.phases = phases
+        self.outcomes = Outcomes([self._describe(phase) for phase in phases])
+
+    def indices(self, listed: Iterable[Phase[Any] | str]) -> list[PhaseIndex]:
+        """Return the indices of the listed phases that are defined."""
+        return [phase.index for phase in resolve_phases(listed, self.phases)]
+
+    def of(self, phase: Phase[Any]) -> Iterator[Requirement]:
+        """Yield everything that a guarded phase needs, apart from its own condition."""
+        if phase._branch and (previous := phase._branch.previous) and (test := previous._stated.condition):
+            yield from self.of(previous)
+            yield from map(self._has_value, sorted(set.union(*tested_phases([test]))))
+            for term in conjuncts(opposite(test)):
+                yield Requirement(self.outcomes.must_hold(term), term)
+        if not phase.settings.run_if_skipped:
+            yield from self.gates_of(phase)
+
+    def gates_of(self, phase: Phase[Any]) -> Iterator[Requirement]:
+        """Yield what the phase needs from the phases that it names, whether or not it is skipped without that."""
+        stated, outcomes = phase._stated, self.outcomes
+        listed, required, checked = map(self.indices, (stated.after, stated.required, stated.checked))
+        tested, negated = tested_phases([stated.condition])
+        # A false test stops a phase that cannot be skipped only by failing it.
+        left_to_condition = tested if can_be_skipped(phase) else set()
+        insisted, is_met = self.indices(stated.insisted), outcomes.may_hold(stated.condition)
+        for gate in listed:
+            either = sorted({gate, *self._excluding(gate, [*listed, *required, *checked])})
+            holds = any_holds(~outcomes[index].is_skipped for index in either)
+            if gate not in left_to_condition or (gate in insisted and not is_met.implies(holds)):
+                yield Requirement(holds, join_any(map(HasResult, either)), gate)
+        # A negated test would hold without a value.
+        yield from (self._has_value(index) for index in sorted(negated) if index < len(self.phases))
+        for index in required:
+            others = self._excluding(index, checked)
+            holds = outcomes[index].has_value | any_holds(~outcomes[other].is_skipped for other in others)
+            yield Requirement(holds, join_any(map(HasResult, (index, *others))), index)
+
+    def _excluding(self, index: PhaseIndex, others: Iterable[PhaseIndex]) -> list[PhaseIndex]:
+        return [
+            other for other in others if other != index and self.outcomes.exclude_each_other(index, other)
+        ]
+
+    def _has_value(self, index: PhaseIndex) -> Requirement:
+        return Requirement(self.outcomes[index].has_value, HasResult(index), index)
+
+    def _describe(self, phase: Phase[Any]) -> Step:
+        on_failure = phase.settings.on_failure
+        policy = POLICIES.get(on_failure) if isinstance(on_failure, str) else None
+        fallbacks = self.indices([on_failure]) if policy is None else []
+        return Step(
+            tuple(self.indices(phase.settings.after)),
+            known_condition(phase),
+            phase.skip_if_unmet,
+            phase.trigger_mode is TriggerMode.SOURCE,
+            FailurePolicy.FALLBACK if policy is None else policy,
+            fallbacks[0] if fallbacks else None,
+            stored_range(phase),
+            is_placeholder_if_unmet=phase._gate is not None,
+            returns=phase._returns,
+            is_computed=phase.when is not None,
+        )

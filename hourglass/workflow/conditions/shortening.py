@@ -1,0 +1,84 @@
+"""Finds a short condition for a formula, because the state machine stores only about seven tests for a phase."""
+
+from collections.abc import Iterator, Sequence
+
+from hourglass.workflow.conditions.forms import join_all, join_any
+from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
+from hourglass.workflow.conditions.outcomes import MIN_VALUE, NO_WORD, VALUE, Outcomes
+from hourglass.workflow.conditions.trigger_conditions import (
+    Comparison,
+    Condition,
+    HasResult,
+    Not,
+    ResultCompare,
+)
+from hourglass.workflow.identifiers import PhaseIndex
+
+Tests = dict[Formula, Condition]
+Clauses = list[list[Formula]]
+
+
+def shorten(
+    wanted: Formula, possible: Formula, phases: Sequence[PhaseIndex], outcomes: Outcomes
+) -> Condition | None:
+    """Return a condition on these phases' results that equals `wanted` wherever `possible` holds.
+
+    The search is greedy, so a shorter condition may exist. Returns None if the results cannot tell.
+    """
+    tests: Tests = {}
+    for test in _list_tests(wanted, phases, outcomes):
+        tests.setdefault(outcomes.must_hold(test) & possible, test)
+    conjunction = _find_clauses(wanted & possible, possible, tests)
+    negation = _find_clauses(~wanted & possible, possible, tests)
+    if conjunction is None or negation is None:
+        return None
+    if sum(map(len, conjunction)) <= sum(map(len, negation)):
+        return join_all(join_any(tests[test] for test in clause) for clause in conjunction)
+    return join_any(join_all(tests[~test & possible] for test in clause) for clause in negation)
+
+
+def _list_tests(wanted: Formula, phases: Sequence[PhaseIndex], outcomes: Outcomes) -> Iterator[Condition]:
+    """Yield the tests to choose from, with the opposite of each. Of equivalent tests, the first is used."""
+    plain: list[Condition] = [HasResult(index) for index in phases]
+    formulas = wanted, *(outcomes[index].has_value for index in phases)
+    choices = {node for formula in formulas for node in formula.walk() if node.variable.name == VALUE}
+    bounds = {(PhaseIndex(node.variable.phase), bound) for node in choices for bound in node.bounds}
+    bounds |= {(index, 1) for index in phases if outcomes.steps[index].returns is not None}
+    for index, bound in sorted(each for each in bounds if each[0] in phases):
+        if bound == NO_WORD:
+            plain.append(ResultCompare(index, Comparison.AT_LEAST, MIN_VALUE))
+            continue
+        kinds = Comparison.EQUAL, Comparison.NOT_EQUAL, Comparison.AT_LEAST, Comparison.LESS
+        plain += [ResultCompare(index, kind, bound) for kind in kinds]
+    yield from plain
+    yield from map(Not, plain)
+
+
+def _find_clauses(wanted: Formula, possible: Formula, tests: Tests) -> Clauses | None:
+    """Return disjunctions of tests whose conjunction is `wanted`. All formulas here imply `possible`."""
+    clauses: Clauses = []
+    while (unwanted := possible & ~wanted & all_hold(map(any_holds, clauses))) is not FALSE:
+        point = unwanted.find_point()
+        if (clause := _cover(wanted, [test for test in tests if not test.holds_at(point)])) is None:
+            return None
+        clauses.append(clause)
+    for clause in clauses[:]:
+        others = (any_holds(other) for other in clauses if other is not clause)
+        if (possible & all_hold(others)).implies(wanted):
+            clauses.remove(clause)
+    return clauses
+
+
+def _cover(wanted: Formula, tests: list[Formula]) -> list[Formula] | None:
+    """Return a few of the tests, of which one holds wherever `wanted` does."""
+    chosen, left = list[Formula](), wanted
+    while left is not FALSE:
+        if not (useful := [test for test in tests if left & test is not FALSE]):
+            return None
+        # Of tests that leave as much, the narrowest makes the clause exclude the most.
+        chosen.append(min(useful, key=lambda test: ((left & ~test).share, test.share)))
+        left &= ~chosen[-1]
+    for test in chosen[:]:
+        if wanted.implies(any_holds(other for other in chosen if other is not test)):
+            chosen.remove(test)
+    return chosen

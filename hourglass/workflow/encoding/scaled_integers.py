@@ -1,0 +1,61 @@
+"""The integer that a handler gets for a phase with `decimals`, which refuses to be mixed with unscaled numbers."""
+
+from collections.abc import Callable
+from dataclasses import is_dataclass, replace
+from decimal import Decimal
+from typing import Any
+
+from hourglass.workflow.encoding.builtin_types import PassesAsBuiltin
+from hourglass.workflow.encoding.slips import are_slips_checked
+
+
+def _checked(name: str, keeps_scale: bool = False) -> Callable[..., Any]:
+    def operate(self: "ScaledInteger", *others: object) -> Any:
+        if any(isinstance(other, Decimal | float) for other in others):
+            raise TypeError(describe_mixing(self.phase))
+        result = getattr(int, name)(self, *others)
+        return ScaledInteger(result, self.phase) if keeps_scale and type(result) is int else result
+
+    return operate
+
+
+class ScaledInteger(int, metaclass=PassesAsBuiltin):
+    """A value multiplied by a power of ten. `Decimal` ignores these methods if it is the left operand."""
+
+    phase: str
+
+    def __new__(cls, value: int, phase: str = "") -> "ScaledInteger":
+        """Wrap the certified integer of the phase with this name."""
+        scaled = super().__new__(cls, value)
+        scaled.phase = phase
+        return scaled
+
+    __hash__ = int.__hash__
+    __eq__, __ne__ = _checked("__eq__"), _checked("__ne__")
+    __lt__, __le__ = _checked("__lt__"), _checked("__le__")
+    __gt__, __ge__ = _checked("__gt__"), _checked("__ge__")
+    __add__, __sub__ = _checked("__add__", True), _checked("__sub__", True)
+    __radd__, __rsub__ = _checked("__radd__", True), _checked("__rsub__", True)
+    __abs__, __neg__ = _checked("__abs__", True), _checked("__neg__", True)
+
+
+def describe_mixing(phase: str) -> str:
+    """Return the cause and the remedy for a use of a phase's integer with an unscaled number."""
+    return (
+        f"the result of {phase!r} is an integer that is scaled by its `decimals`, so it has another unit than a "
+        f"Decimal or a float: write `{phase}.to_decimal(ctx.result({phase}))`"
+    )
+
+
+def mark_scaled(value: Any, phase: str) -> Any:
+    """Return a result with its integers marked, if the running code's rules reject slips."""
+    if not are_slips_checked():
+        return value
+    if type(value) is int:
+        return ScaledInteger(value, phase)
+    if is_dataclass(value) and not isinstance(value, type):  # the result of a stream or a series
+        if type(latest := getattr(value, "value", None)) is int:
+            return replace(value, value=ScaledInteger(latest, phase))
+        if (values := getattr(value, "values", None)) is not None:
+            return replace(value, values={tick: mark_scaled(each, phase) for tick, each in values.items()})
+    return value

@@ -1,0 +1,67 @@
+"""Warns where a workflow loads, but may not do what its author expects from the phases before it."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.earlier_events import awaited_events, list_ancestors
+from hourglass.workflow.authoring.gate_checks import find_faults
+from hourglass.workflow.authoring.gates import follows_guarded_phase
+from hourglass.workflow.authoring.phase_lists import resolve_phases
+from hourglass.workflow.authoring.requirements import Requirements
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.rules import LATEST_RULES, Rules
+
+ADOPTION = f"Write `rules: {LATEST_RULES:d}` in hourglass.yaml"
+
+
+def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
+    """Yield the faults for which the latest rules would refuse the workflow, and what they would do differently."""
+    if workflow._rules < Rules.CHECKED:
+        for fault in find_faults(workflow.phases, workflow._rules):
+            severity = Severity.ERROR if fault.rule == "never_runs" else Severity.WARNING
+            if (
+                fault.rule != "misread_comparison" or "uint256" in fault.text
+            ):  # `never_one_word` has the others
+                yield Finding(severity, fault.rule, fault.text, fault.phase.index)
+    for phase in workflow.phases:
+        for rule, texts in (
+            ("observes_after_skip", _warn_of_observation(phase, workflow)),
+            ("misses_early_event", _warn_of_early_event(phase, workflow)),
+        ):
+            yield from (Finding(Severity.WARNING, rule, text, phase.index) for text in texts)
+
+
+def _warn_of_observation(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
+    plan, phases = PLANS[phase.phase_type], workflow.phases
+    if phase._branch or not plan.observes or not follows_guarded_phase(phase, phases, LATEST_RULES):
+        return
+    requirements = Requirements(phases)
+    possible = requirements.outcomes.reaches(requirements.indices(phase.settings.after))
+    unmet = (need.gate for need in requirements.gates_of(phase) if not possible.implies(need.holds))
+    if (gate := next(unmet, None)) is not None:
+        name = phases[gate].name
+        adoption = "" if plan.ticks else f"{ADOPTION}, which skips it too. Or add"
+        yield (
+            f"Its handler runs even if {name!r} is skipped. {adoption or 'Add'} `run_if_skipped=True`, and return a "
+            f"placeholder unless `ctx.has_result({name})`."
+        )
+
+
+def _warn_of_early_event(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
+    """Warn about a wait that starts only some phases after the request that it may be waiting to see answered."""
+    if phase.trigger_mode is TriggerMode.SOURCE or phase.metadata.endswith(EARLIER_EVENTS_MARKER):
+        return
+    listed = resolve_phases(phase.settings.after, workflow.phases) if awaited_events(phase) else []
+    earlier = (each for other in listed for each in list_ancestors(other, workflow.phases))
+    if (request := next((each for each in earlier if each.settings.consumer), None)) is not None:
+        remedy = (
+            "Wait" if workflow._rules >= Rules.CHECKED else f"{ADOPTION}, with which it sees them. Or wait"
+        )
+        yield (
+            f"It sees only the events since its own start, and misses one that the delivery of {request.name!r} "
+            f"causes sooner. {remedy} for a state that stays true, with `call_returns_true`."
+        )

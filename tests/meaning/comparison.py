@@ -1,0 +1,120 @@
+"""Compares what a generated workflow does with what the interpreter says."""
+
+import re
+from collections import Counter
+from contextlib import contextmanager
+from random import Random
+
+from meaning import sources
+from meaning.execution import OPERATOR_SET, Execution, as_read, register
+from meaning.generators import choose_scenario
+from meaning.interpreter import STOPPED, Interpreter, KnownWorld, has_result
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.rules import Rules, pin_rules
+
+NEVER_RUNS = "could never run"
+REFUSALS = {
+    NEVER_RUNS: "Correct the condition or `after`",
+    "cannot be skipped with": "run_if_skipped=True|call_returns_true",
+    "it can deliver its result even if": "`after`|later `immediate` phase",
+    "the chain cannot tell whether": "Remove that option",
+    "can have no `otherwise`": "`bool` phase",
+    "would have no effect": "longer `timeout`",
+    "it compares a number with": "function that returns a bool",
+    "only an int or a Decimal can be compared": "function that returns a bool",
+    "must have the same dependencies": "",
+    "nested more than": "flatten them",
+    "only operators can check": "remove `triggered_by",
+    "which only operators can check": "remove `triggered_by",
+}
+"""The reasons for which a workflow with unusual options may be refused, each with a pattern for its remedy."""
+counts = Counter()
+
+
+@contextmanager
+def following(rules):
+    pin_rules(rules)
+    try:
+        yield
+    finally:
+        pin_rules(None)
+
+
+def build(source):
+    module = sources.load(source, OPERATOR_SET.number)
+    return module, module.flow.compile()
+
+
+async def compare(machine, steps, rules, seed, paths=None, executions=3):
+    """Check one workflow. `paths` is given for an ordinary one, which must load unless a phase can never run."""
+    source, interpreter = sources.write(steps), Interpreter(steps, rules >= Rules.CHECKED)
+    counts["workflows"] += 1
+    try:
+        with following(rules):
+            await _compare(machine, source, interpreter, rules, Random(seed), paths, executions)
+    except Exception as error:
+        error.add_note(f"With `rules: {rules:d}`:\n\n{source}")
+        raise
+
+
+async def _compare(machine, source, interpreter, rules, random, paths, executions):
+    steps = interpreter.steps
+    try:
+        module, definition = build(source)
+    except DefinitionError as error:
+        _check_refusal(error.detail, interpreter, rules, is_ordinary=paths is not None)
+        return
+    if rules >= Rules.CHECKED:
+        assert [name for name in steps if not interpreter.can_run(name)] == [], "loads, but can never run"
+    elif module.flow._is_corrected:
+        counts["corrected"] += 1
+    else:
+        with following(Rules.AS_PUBLISHED):
+            assert build(source)[1] == definition, "an agent would load another definition"
+    workflow_id = await register(machine, definition)
+    for _ in range(executions):
+        scenario = choose_scenario(tuple(steps.values()), random, may_fail=paths is None)
+        execution = Execution(machine, module, steps, scenario)
+        await execution.run(workflow_id)
+        ends, started = interpreter.run(scenario)
+        counts["executions"] += 1
+        if STOPPED in ends.values():
+            assert execution.state.status is ExecutionStatus.FAILED, scenario
+            assert execution.inputs.keys() <= set(started), scenario
+            continue
+        assert execution.state.status is ExecutionStatus.COMPLETED, scenario
+        expected = {
+            name: {
+                read: as_read(ends[read][0], steps[read].type) if has_result(ends[read]) else None
+                for read in steps[name].reads
+            }
+            for name in started
+        }
+        assert execution.inputs == expected, scenario
+        if paths is not None and rules >= Rules.CHECKED:
+            assert started == _run_as_python(interpreter, paths, scenario), scenario
+
+
+def _run_as_python(interpreter, paths, scenario):
+    """Return the phases that nested `if` statements would run, to check the interpreter itself."""
+    ends, world = {name: (value,) for name, value in scenario.values.items()}, KnownWorld(scenario)
+    return [
+        name
+        for name, path in paths.items()
+        if all(interpreter.holds(condition, ends, world, name) == must for condition, must in path)
+    ]
+
+
+def _check_refusal(detail, interpreter, rules, is_ordinary):
+    reason = next((reason for reason in REFUSALS if reason in detail), None)
+    assert reason is not None, detail
+    assert re.search(REFUSALS[reason], detail), detail
+    counts[f"refused: {reason}"] += 1
+    if reason == NEVER_RUNS:
+        name = re.search(r"phase '(p\d+)", detail)[1]
+        assert not interpreter.can_run(name), detail
+    elif is_ordinary:
+        # Without `rules`, an observation is not skipped, so a delivery after one must list the branch.
+        assert (rules, "it can deliver" in detail) == (Rules.UNSTATED, True), detail

@@ -1,0 +1,321 @@
+"""The rules of docs/reference/meaning.md, as a program. It shares no code with the compiler."""
+
+import operator
+from functools import cache
+
+from meaning.programs import (
+    CENT,
+    RANGES,
+    All,
+    AnyOf,
+    Compare,
+    Delivered,
+    Flag,
+    Found,
+    Function,
+    Not,
+    Wait,
+    leaves,
+    named_phases,
+)
+
+SKIPPED, FAILED, STOPPED = "is skipped", "has failed", "the execution has failed"
+"""The ends of a phase without a result. A result is the tuple `(value,)`."""
+OPERATORS = {
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+    "==": operator.eq,
+    "!=": operator.ne,
+}
+BRANCHES, OBSERVATIONS = ("when", "otherwise"), ("coordination", "continuous", "monitor")
+
+
+class Interpreter:
+    def __init__(self, steps, has_rules_2=True):
+        self.steps, self.has_rules_2 = {step.name: step for step in steps}, has_rules_2
+        self.fallbacks = {step.on_failure for step in steps} & self.steps.keys()
+        for method in ("excludes", "is_guarded", "waits_for", "sample_values"):
+            setattr(self, method, cache(getattr(self, method)))
+
+    def run(self, scenario):
+        """Return how each phase ends, and the phases whose handlers run."""
+        world, ends, started = KnownWorld(scenario), {}, []
+        for name in self.in_order(self.steps.keys() - self.fallbacks):
+            ends[name] = self.resolve(self.steps[name], ends, world, started)
+        return ends, started
+
+    # ── The order ─────────────────────────────────────────────────────────────────────────────────────
+
+    def listed(self, step):
+        """The phases in `after` and in the condition."""
+        return list(dict.fromkeys((*step.after, *named_phases(step.condition))))
+
+    def waits_for(self, name):
+        step = self.steps[name]
+        named = self.listed(step)
+        if self.is_guarded(name):
+            named += [*step.reads, *function_reads(step.condition), *self.waits_for_previous(step)]
+        return frozenset(named)
+
+    def waits_for_previous(self, step):
+        return self.waits_for(step.previous) if step.previous else ()
+
+    def in_order(self, names):
+        """The phases with all that they wait for. A phase only names earlier ones."""
+        needed = set(names)
+        for name in reversed(self.steps):
+            needed |= self.waits_for(name) if name in needed else set()
+        return [name for name in self.steps if name in needed]
+
+    # ── One phase ─────────────────────────────────────────────────────────────────────────────────────
+
+    def resolve(self, step, ends, world, started):
+        if any(ends[other] == STOPPED for other in self.waits_for(step.name)):
+            return STOPPED
+        if self.is_guarded(step.name) and not self.may_start(step, ends, world):
+            return SKIPPED
+        is_skippable = step.kind in BRANCHES or step.skip_if_unmet or has_found(step.condition)
+        holds = self.holds(step.condition, ends, world, step.name)
+        if holds and (step.kind != "source" or world.happens(step.name)):
+            started.append(step.name)
+            if not world.fails(step):
+                return (world.value(step.name),)
+            if is_skippable and self.was_waiting(step, ends, world):
+                return SKIPPED
+        elif is_skippable:
+            return SKIPPED
+        if step.on_failure in self.steps:
+            return self.resolve(self.steps[step.on_failure], ends, world, started)
+        return FAILED if step.on_failure == "continue" else STOPPED
+
+    def was_waiting(self, step, ends, world):
+        """A missed deadline skips a phase unless earlier results alone have made its condition true."""
+        if step.kind == "source":
+            return step.on_failure == "continue"  # The chain cannot tell that failure from a skip.
+        if isinstance(step.condition, Function):
+            return step.condition.form != "test"
+        is_in_code = any(self.is_in_code(leaf) for leaf, _ in leaves(step.condition))
+        return is_in_code or not self.holds(step.condition, ends, Uneventful(), step.name)
+
+    def is_in_code(self, leaf):
+        is_list = isinstance(leaf, Found) and self.steps[leaf.phase].type in ("str", "bytes", "list[int]")
+        return is_list or (isinstance(leaf, Wait) and leaf.spelling == "call")
+
+    def is_guarded(self, name):
+        step = self.steps[name]
+        if step.kind in BRANCHES:
+            return True
+        if step.run_if_skipped or (step.kind in OBSERVATIONS and not self.has_rules_2):
+            return False
+        return any(map(self.is_guarded, self.listed(step)))
+
+    def may_start(self, step, ends, world):
+        if step.previous:
+            previous = self.steps[step.previous]
+            needed = named_phases(previous.condition)
+            if not self.may_start(previous, ends, world) or not all(
+                has_result(ends[each]) for each in needed
+            ):
+                return False
+            if self.holds(previous.condition, ends, world, previous.name):
+                return False
+        if step.run_if_skipped:
+            return True
+        listed, read = self.listed(step), function_reads(step.condition)
+        checked = getattr(step.condition, "checks", ())
+
+        def has_alternative(name, among):
+            return any(
+                other != name and ends[other] != SKIPPED and self.excludes(name, other) for other in among
+            )
+
+        return (
+            all(
+                ends[name] != SKIPPED or has_alternative(name, [*listed, *read])
+                for name in listed
+                if name not in [leaf.phase for leaf in plain_tests(step.condition, self.steps)]
+                or (self.has_rules_2 and name in step.after)
+            )
+            and all(has_result(ends[name]) for name in negated_phases(step.condition, self.steps))
+            and all(
+                has_result(ends[name]) or has_alternative(name, checked)
+                for name in read
+                if name not in checked
+            )
+        )
+
+    def holds(self, condition, ends, world, owner):
+        match condition:
+            case None:
+                return True
+            case Not(part):
+                return not self.holds(part, ends, world, owner)
+            case All(parts):
+                return all(self.holds(part, ends, world, owner) for part in parts)
+            case AnyOf(parts):
+                return any(self.holds(part, ends, world, owner) for part in parts)
+            case Function(test):
+                return world.answer(owner, lambda: self.holds(test, ends, InPython(), owner))
+            case Wait(number):
+                return world.happens(number, owner)
+            case _ if not has_result(ends[condition.phase]):
+                return False
+            case Delivered(phase):
+                return world.happens(phase, owner)
+            case Found(phase) if self.is_in_code(condition) and not isinstance(world, InPython):
+                return world.answer(owner, lambda: is_something(ends[phase][0]))
+            case Flag(phase) | Found(phase):
+                return bool(ends[phase][0])
+            case Compare(phase, symbol, value):
+                return OPERATORS[symbol](ends[phase][0], value)
+
+    # ── All executions ────────────────────────────────────────────────────────────────────────────────
+
+    def excludes(self, first, second):
+        """True if every execution skips one of the two phases."""
+        return not self.is_possible([first, second], lambda end, _started: end not in (SKIPPED, STOPPED))
+
+    def can_run(self, name):
+        primary = name
+        while primary in self.fallbacks:
+            primary = next(step.name for step in self.steps.values() if step.on_failure == primary)
+        return self.is_possible([primary], lambda _end, started: name in started)
+
+    def is_possible(self, names, is_wanted):
+        """Search all executions for one in which each of the phases ends as wanted."""
+        order, pending = self.in_order(names), [({}, {})]
+        while pending:
+            ends, choices = pending.pop()
+            if len(ends) == len(order):
+                return True
+            name, started = order[len(ends)], []
+            try:
+                end = self.resolve(self.steps[name], ends, OpenWorld(self, choices), started)
+            except UndecidedError as open_choice:
+                key, options = open_choice.args
+                pending += [(ends, choices | {key: option}) for option in options]
+            else:
+                is_kept = is_wanted(end, started) if name in names else end != STOPPED
+                pending += [(ends | {name: end}, choices)] * is_kept
+        return False
+
+    def sample_values(self, name):
+        """One result for each way in which the workflow's tests of this phase can come out."""
+        own = {name} | {step.name for step in self.steps.values() if step.on_failure == name}
+        tests = [leaf for step in self.steps.values() for leaf, _ in leaves(step.condition)]
+        tests = [leaf for leaf in tests if getattr(leaf, "phase", None) in own | self.primaries_of(name)]
+        kind = self.steps[name].type
+        unit, (low, high) = CENT if kind == "Decimal" else 1, RANGES.get(kind, RANGES["int"])
+        constants = [0, 1, *(leaf.value for leaf in tests if isinstance(leaf, Compare))]
+        samples = {}
+        for value in (constant + step * unit for constant in constants for step in (-1, 0, 1)):
+            if low <= value <= high and (kind in RANGES or kind == "Decimal" or value in (0, 1)):
+                ends = dict.fromkeys(own | self.primaries_of(name), (value,))
+                decided = (
+                    leaf for leaf in tests if not isinstance(leaf, Delivered) and not self.is_in_code(leaf)
+                )
+                samples.setdefault(tuple(self.holds(leaf, ends, None, name) for leaf in decided), value)
+        return list(samples.values())
+
+    def primaries_of(self, name):
+        direct = {step.name for step in self.steps.values() if step.on_failure == name}
+        return direct.union(*map(self.primaries_of, direct))
+
+
+def has_result(end):
+    return isinstance(end, tuple)
+
+
+def is_something(value):
+    return any(value) if isinstance(value, bytes) else bool(value)
+
+
+def has_found(condition):
+    return any(isinstance(leaf, Found) for leaf, _ in leaves(condition))
+
+
+def function_reads(condition):
+    return (
+        list(dict.fromkeys((*named_phases(condition.test), *condition.checks)))
+        if isinstance(condition, Function)
+        else []
+    )
+
+
+def is_negated_test(leaf, is_negated, steps):
+    """`found` of a stream is the negation of "the stream was idle"."""
+    return is_negated != (isinstance(leaf, Found) and steps[leaf.phase].kind == "monitor")
+
+
+def plain_tests(condition, steps):
+    return [
+        leaf
+        for leaf, sign in leaves(condition)
+        if hasattr(leaf, "phase") and not is_negated_test(leaf, sign, steps)
+    ]
+
+
+def negated_phases(condition, steps):
+    return [
+        leaf.phase
+        for leaf, sign in leaves(condition)
+        if hasattr(leaf, "phase") and is_negated_test(leaf, sign, steps)
+    ]
+
+
+class KnownWorld:
+    def __init__(self, scenario):
+        self.scenario = scenario
+
+    def value(self, name):
+        return self.scenario.values[name]
+
+    def fails(self, step):
+        return step.name in self.scenario.failing
+
+    def happens(self, what, _owner=None):
+        return what in self.scenario.happening
+
+    def answer(self, _owner, compute):
+        return compute()
+
+
+class InPython:
+    """The inside of a function, where a `Found` is Python's `bool`."""
+
+
+class Uneventful:
+    """A world in which no wait ends."""
+
+    def happens(self, _what, _owner):
+        return False
+
+
+class UndecidedError(Exception):
+    """Its arguments are an open choice, and the options."""
+
+
+class OpenWorld:
+    """A world of which only some choices are made. Functions and waits can come out either way for each phase."""
+
+    def __init__(self, interpreter, choices):
+        self.interpreter, self.choices = interpreter, choices
+
+    def choose(self, key, options=(False, True)):
+        if key not in self.choices and len(options) > 1:
+            raise UndecidedError(key, options)
+        return self.choices.get(key, options[0])
+
+    def value(self, name):
+        return self.choose(("value", name), self.interpreter.sample_values(name))
+
+    def fails(self, step):
+        return step.on_failure != "fail" and self.choose(("fails", step.name))
+
+    def happens(self, what, owner=None):
+        return self.choose(("happens", what, owner))
+
+    def answer(self, owner, _compute):
+        return self.choose(("answers", owner))

@@ -1,0 +1,124 @@
+"""Writes a program as the Python that an author would, and loads it."""
+
+from dataclasses import dataclass
+from decimal import Decimal
+from types import ModuleType
+
+from meaning.programs import All, AnyOf, Compare, Delivered, Flag, Found, Function, Not, Wait
+
+import hourglass
+
+EMITTER, CONSUMER = "0x" + "e1" * 20, "0x" + "c0" * 20
+CONSTRUCTORS = {
+    "<": "result_below",
+    "<=": "result_at_most",
+    ">": "result_above",
+    ">=": "result_at_least",
+    "==": "result_equals",
+    "!=": "result_differs",
+}
+REVERSED = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
+WAITS = {
+    "time": "at_time({})",
+    "block": "at_block({})",
+    "event": f"chain_event({EMITTER!r}, 'Seen(uint256)', {{}})",
+    "call": f"call_returns_true({EMITTER!r}, 'isDue(uint256)', {{}})",
+}
+
+
+@dataclass(frozen=True)
+class Verdict:
+    confidence: int
+
+
+def write_condition(condition, steps):
+    match condition:
+        case Not(part):
+            return f"not_({write_condition(part, steps)})"
+        case All(parts) | AnyOf(parts):
+            written = ", ".join(write_condition(part, steps) for part in parts)
+            return f"{'all_of' if isinstance(condition, All) else 'any_of'}({written})"
+        case Flag(phase):
+            return phase
+        case Found(phase):
+            return f"found({phase})"
+        case Delivered(phase):
+            return f"delivered({phase})"
+        case Wait(number, spelling):
+            return WAITS[spelling].format(number)
+        case Compare(phase, symbol, value, "operator") if symbol in REVERSED:
+            return f"{phase} {symbol} {value!r}"
+        case Compare(phase, symbol, value, "reversed") if symbol in REVERSED:
+            return f"{value!r} {REVERSED[symbol]} {phase}"
+        case Compare(phase, symbol, value, spelling):
+            return f"{CONSTRUCTORS[symbol]}({phase}{'.index' * (spelling == 'index')}, {value!r})"
+        case Function(test, "condition"):
+            return f"lambda ctx: {write_condition(test, steps)}"
+        case Function(test, _, checks):
+            return f"lambda ctx: {write_python(test, steps, checks)}"
+
+
+def write_python(test, steps, checks):
+    match test:
+        case Not(part):
+            return f"(not {write_python(part, steps, checks)})"
+        case All(parts) | AnyOf(parts):
+            joint = " and " if isinstance(test, All) else " or "
+            return f"({joint.join(write_python(part, steps, checks) for part in parts)})"
+    value, kind = f"ctx.result({test.phase})", steps[test.phase].type
+    value = {"Decimal": f"{test.phase}.to_decimal({value})", "Verdict": f"{value}.confidence"}.get(
+        kind, value
+    )
+    written = f"{value} {test.operator} {test.value!r}" if isinstance(test, Compare) else f"bool({value})"
+    return f"(ctx.has_result({test.phase}) and {written})" if test.phase in checks else written
+
+
+def write_step(step, steps):
+    condition = step.condition and write_condition(step.condition, steps)
+    options = [f"after=[{', '.join(step.after)}]"] * bool(step.after and step.kind != "combine")
+    is_test = getattr(step.condition, "form", "") == "test"
+    options += ["timeout='5m'"] * (not is_test)
+    options += ["run_if_skipped=True"] * step.run_if_skipped + ["skip_if_unmet=True"] * step.skip_if_unmet
+    options += [f"on_failure={step.on_failure!r}"] * (step.on_failure != "fail")
+    options += [f"attempts={step.attempts}"] * (step.attempts > 1) + [
+        f"deliver_to={CONSUMER!r}"
+    ] * step.delivers
+    if step.kind == "combine":
+        sources = ", ".join(step.after)
+        return (
+            f"{step.name} = flow.combine({step.name!r}, of=[{sources}], reduce=first, {', '.join(options)})\n"
+        )
+    options += ["decimals=2"] * (step.type == "Decimal")
+    decorator, *first = {
+        "when": ("when", condition),
+        "otherwise": ("otherwise", step.previous, *[f"when={condition}"] * bool(condition)),
+        "conditional": ("conditional", f"when={condition}"),
+        "source": ("conditional", f"when={condition or 'always()'}", "triggered_by='source'"),
+        "coordination": ("coordination", "reduce=identical", "tolerance='exact'"),
+        "continuous": ("continuous", "interval=60", "updates=1", "reduce=identical"),
+        "monitor": ("continuous", "interval=60", "until=True"),
+    }.get(step.kind, (step.kind,))
+    reads = "".join(
+        f"{name!r}: ctx.result({name}) if ctx.has_result({name}) else None, " for name in step.reads
+    )
+    return (
+        f"@flow.{decorator}({', '.join([*first, *options])})\n"
+        f"async def {step.name}(ctx: Context) -> {step.type}:\n"
+        f"    return handle({step.name!r}, {{{reads}}})\n"
+    )
+
+
+def write(steps):
+    by_name = {step.name: step for step in steps}
+    opening = "flow = Workflow('flow', operator_set=OPERATOR_SET, threshold='66.67%')\n"
+    return "\n".join([opening, *(write_step(step, by_name) for step in steps)])
+
+
+def load(source, operator_set):
+    """Return the module. Its handlers call `handle`, which the caller must set."""
+    module = ModuleType("generated")
+    vars(module).update({name: getattr(hourglass, name) for name in hourglass.__all__})
+    first = hourglass.reducer("first")(lambda results: module.handle("combined", {}))
+    vars(module).update(Decimal=Decimal, Verdict=Verdict, OPERATOR_SET=operator_set, first=first)
+    exec(compile(source, "<generated>", "exec"), vars(module))
+    return module
