@@ -167,6 +167,10 @@ UNPROBED_TICKS = Flaw(
     "The forwarder does not verify a tick without calls, so some obstacles show only when the next call is due.",
     REPLACE_FORWARDER,
 )
+IGNORED_FALSE = Flaw(
+    "If it lists a token's `transfer`, `transferFrom` or `approve`, a call that returns false counts as made.",
+    REPLACE_FORWARDER,
+)
 REPLACE_PRICE_FEED = "Run `hourglass deploy price-feed` with the same policy. " + MOVE_READERS
 REPLACE_STREAM_FEED = "Run `hourglass deploy stream-feed` with the same policy. " + MOVE_READERS
 REPLACE_KEYED_FEED = (
@@ -222,14 +226,16 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("RemoteWorkflowStarter", "f1ac5e8d"): (),
     Build("RenewalAccount", "dbc3f360"): (OVERPAID_RENEWALS,),
     Build("Renewals", "dbc3f360"): (OVERPAID_RENEWALS,),
-    Build("ResultForwarder", "4362441f"): (REPEATED_CALLS,),
+    Build("ResultForwarder", "4362441f"): (REPEATED_CALLS, IGNORED_FALSE),
+    Build("ResultForwarder", "e86bcb3c"): (IGNORED_FALSE,),
     Build("Schedules", "babd88a9"): (EARLY_STARTS, LOST_EVENTS, PADDED_STARTS, NO_RENEWALS),
     Build("Schedules", "f1ac5e8d"): (EARLY_STARTS, PADDED_STARTS, NO_RENEWALS, OVERPAID_STARTS),
     Build("Schedules", "dbc3f360"): (PADDED_STARTS, NO_RENEWALS, OVERPAID_STARTS),
     Build("Schedules", "2766dd98"): (NO_RENEWALS, OVERPAID_STARTS),
     Build("StreamFeeVault", "dbc3f360"): (),
     Build("StreamFeed", "f1ac5e8d"): (UNLIMITED_FEED,),
-    Build("StreamForwarder", "4362441f"): (UNPROBED_TICKS,),
+    Build("StreamForwarder", "4362441f"): (UNPROBED_TICKS, IGNORED_FALSE),
+    Build("StreamForwarder", "e86bcb3c"): (IGNORED_FALSE,),
     Build("StreamMeter", "dbc3f360"): (PADDED_SETTLEMENTS,),
     Build("TimedSchedule", "babd88a9"): (PADDED_STARTS, NO_RENEWALS),
     Build("TimedSchedule", "f1ac5e8d"): (PADDED_STARTS, NO_RENEWALS, OVERPAID_STARTS),

@@ -108,7 +108,9 @@ async def memory_network(
             inside the block. Consumers without a function accept every result. The function of a `watch`'s
             forwarder stands in for all targets, and is called once per `Action`.
         chain: Mock contracts that handlers read through `ctx.chain`, in the format of
-            `hourglass.testing.contract_answers`. Their events are emitted just before the network starts.
+            `hourglass.testing.contract_answers`. Their events are emitted just before the network starts. A
+            forwarder's calls fail if the mock of a token's `transfer`, `transferFrom` or `approve` returns False or
+            raises.
         http: Mocks the servers behind `ctx.http`: a function from `httpx.Request` to `httpx.Response`, or an httpx
             transport. Only the workflow's declared hosts are reachable.
         secrets: The values of the workflow's secrets by name, each a string or a `MockSecret`.

@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from support.waiting import eventually
+import pytest
+from support.waiting import eventually, on_virtual_time
 
-from hourglass import Call, Context, Workflow
+from hourglass import Call, Context, ContractError, Workflow, contract
 from hourglass.testing.network import memory_network
 from hourglass.workflow.identifiers import Address
 
@@ -54,3 +55,35 @@ async def test_a_watch_whose_mock_raises_does_not_act_and_the_error_is_kept() ->
         await network.execute()
         await eventually(lambda: network.consumer_errors)
     assert (network.consumer_errors, network.ledger.latest_block.state.processed_results) == ([error], {})
+
+
+@pytest.mark.parametrize(
+    ("calls_expire", "reverts"), [("never", False), ("5m", False), (None, False), ("never", True)]
+)
+@on_virtual_time
+async def test_a_list_waits_while_a_mock_token_fails(calls_expire: str | None, reverts: bool) -> None:
+    token = contract(b"\x7a" * 20, "function transfer(address to, uint256 amount) returns (bool)")
+    calls, rejected, results = [token.transfer(FORWARDER, amount) for amount in (1, 2)], [], []
+    workflow, options = Workflow("payer", operator_set=1, threshold="66.67%"), {"deliver_to": FORWARDER}
+
+    def transfer(_to: str, amount: int) -> bool:
+        if amount == 1 or len(rejected) == 2:
+            return True
+        rejected.append(list(results))
+        if reverts:
+            raise ContractError(data=b"poor")
+        return False
+
+    @(
+        workflow.immediate(timeout=60, calls_expire=calls_expire, **options)
+        if calls_expire
+        else workflow.watch(every="1m", **options)
+    )
+    async def pay(ctx: Context) -> list[Call]:
+        return calls
+
+    mocks: Any = {"chain": {token: {"transfer": transfer}}, "consumers": {FORWARDER: results.append}}
+    async with memory_network(workflow, weights=(1,), **mocks) as network:
+        await network.execute()
+        await eventually(lambda: results, timeout_s=280)
+    assert (rejected, len(results)) == ([[], []], 1)

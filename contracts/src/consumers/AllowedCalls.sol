@@ -6,6 +6,7 @@ import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 /// @title Base contract of the forwarders: makes certified calls, but only those on a fixed list
 /// @notice The calls carry no ether, and either all succeed or none does. A quorum can choose every argument that the
 /// list does not fix, and the state can change before a call is made, so a target must check its arguments.
+/// An ERC-20 `transfer`, `transferFrom` or `approve` that returns false fails. Every other return value is ignored.
 /// @dev Calls are packed: a uint64 chain ID, which is 0 for the source chain, and for each call the target, a uint16
 /// length and the calldata.
 abstract contract AllowedCalls {
@@ -18,7 +19,7 @@ abstract contract AllowedCalls {
     /// @notice The forwarder's list lacks this function, or fixes other arguments. Return a listed call, or deploy a
     /// forwarder with a longer list.
     error CallNotAllowed(address target, bytes4 selector);
-    /// @notice The call reverted. `reason` holds the first 256 bytes of its revert data.
+    /// @notice The call reverted, or a token returned false. `reason` holds the first 256 bytes of its output.
     error CallReverted(address target, bytes4 selector, bytes reason);
     /// @notice The target has no code on this chain. Check its address.
     error TargetWithoutCode(address target);
@@ -42,8 +43,12 @@ abstract contract AllowedCalls {
     uint256 private constant SELECTOR_BYTES = 4;
     uint256 private constant WORD = 32;
     uint256 private constant MAX_REASON_BYTES = 256;
-    /// @dev Covers the CALL itself, also if the target is an account that delegates its code (EIP-7702).
+    /// @dev Covers the CALL and the copy of its input, also if the target delegates its code (EIP-7702).
     uint256 private constant RESERVED_GAS = 10_000;
+    /// @dev The selectors of the functions that ERC-20 allows to return false instead of reverting.
+    uint256 private constant TRANSFER = 0xa9059cbb;
+    uint256 private constant TRANSFER_FROM = 0x23b872dd;
+    uint256 private constant APPROVE = 0x095ea7b3;
 
     bool private immutable IS_ON_SOURCE_CHAIN;
     uint256 private immutable LONGEST_PREFIX;
@@ -89,11 +94,11 @@ abstract contract AllowedCalls {
         }
     }
 
-    /// @dev Copies at most MAX_REASON_BYTES of revert data, to prevent return bombs.
+    /// @dev Copies at most MAX_REASON_BYTES of output, to prevent return bombs. Unlike SafeERC20, it rejects only a
+    /// word of zero, because a contract that is no token may return an amount or an ID under the same selector.
     function _call(address target, bytes calldata data, uint256 gasLimit) private returns (uint256 used) {
         if (!isAllowed(target, data)) revert CallNotAllowed(target, bytes4(data));
         if (target.code.length == 0) revert TargetWithoutCode(target);
-        bytes memory input = data;
         uint256 gasAtStart = gasleft();
         if (gasLimit != ALL_GAS) {
             uint256 needed = gasLimit * 64 / 63 + RESERVED_GAS;
@@ -102,8 +107,16 @@ abstract contract AllowedCalls {
         bool succeeded;
         uint256 size;
         assembly ("memory-safe") {
-            succeeded := call(gasLimit, target, 0, add(input, 0x20), mload(input), 0, 0)
+            let input := mload(0x40)
+            calldatacopy(input, data.offset, data.length)
+            succeeded := call(gasLimit, target, 0, input, data.length, 0, WORD)
             size := returndatasize()
+            if iszero(or(lt(size, WORD), mload(0))) {
+                let selector := shr(224, mload(input))
+                if or(eq(selector, TRANSFER), or(eq(selector, TRANSFER_FROM), eq(selector, APPROVE))) {
+                    succeeded := 0
+                }
+            }
         }
         if (succeeded) return gasAtStart - gasleft();
         bytes memory reason = new bytes(Math.min(size, MAX_REASON_BYTES));

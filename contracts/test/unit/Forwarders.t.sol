@@ -52,16 +52,42 @@ contract Worker {
     }
 }
 
+/// @notice Answers every call with the output that a test has set.
+contract Responder {
+    bytes private output;
+
+    function respondWith(bytes calldata output_) external {
+        output = output_;
+    }
+
+    fallback(bytes calldata) external returns (bytes memory) {
+        return output;
+    }
+}
+
 abstract contract Forwarding is Trusting {
     Worker internal worker;
+    Responder internal token;
 
     function setUpWorker() internal {
         setUpTrust();
-        worker = new Worker();
+        (worker, token) = (new Worker(), new Responder());
+    }
+
+    function tokenCalls() internal view returns (bytes[3] memory) {
+        return [
+            abi.encodeWithSignature("transfer(address,uint256)", OWNER, 1),
+            abi.encodeWithSignature("transferFrom(address,address,uint256)", GUARDIAN, OWNER, 1),
+            abi.encodeWithSignature("approve(address,uint256)", OWNER, 1)
+        ];
+    }
+
+    function returnedFalse(bytes memory data) internal view returns (bytes memory) {
+        return abi.encodeWithSelector(AllowedCalls.CallReverted.selector, token, bytes4(data), abi.encode(false));
     }
 
     function allowed() internal view returns (AllowedCalls.AllowedCall[] memory list) {
-        list = new AllowedCalls.AllowedCall[](6);
+        list = new AllowedCalls.AllowedCall[](10);
         bytes4[4] memory open =
             [Worker.work.selector, Worker.performUpkeep.selector, Worker.refuse.selector, Worker.reenter.selector];
         for (uint256 i = 0; i < open.length; ++i) {
@@ -69,6 +95,10 @@ abstract contract Forwarding is Trusting {
         }
         list[4] = AllowedCalls.AllowedCall(address(worker), abi.encodeWithSelector(Worker.pay.selector, OWNER));
         list[5] = AllowedCalls.AllowedCall(named("no code"), abi.encodePacked(Worker.work.selector));
+        list[6] = AllowedCalls.AllowedCall(address(token), abi.encodePacked(Worker.work.selector));
+        for (uint256 i = 0; i < 3; ++i) {
+            list[7 + i] = AllowedCalls.AllowedCall(address(token), abi.encodePacked(bytes4(tokenCalls()[i])));
+        }
     }
 
     function packed(address target, bytes memory data) internal pure returns (bytes memory) {
@@ -180,6 +210,19 @@ contract StreamForwarderTest is Forwarding {
         forwarder.update(proof);
         forwarder.update(_tick(bytes.concat(work(), work())));
         vm.assertEq(worker.calls(), 2, "both calls of the second tick");
+    }
+
+    function test_aTokenThatReturnsFalse_undoesEveryCallOfTheTick() external {
+        for (uint256 i = 0; i < 3; ++i) {
+            bytes memory proof = _tick(bytes.concat(work(), packed(address(token), tokenCalls()[i])));
+            token.respondWith(abi.encode(false));
+            vm.expectRevert(returnedFalse(tokenCalls()[i]));
+            forwarder.update(proof);
+            token.respondWith(abi.encode(true));
+            forwarder.update(proof);
+            _mine();
+        }
+        vm.assertEq(worker.calls(), 3, "each tick once");
     }
 
     function test_longRevertData_isCutOff() external {
@@ -436,6 +479,49 @@ contract ResultForwarderTest is Forwarding {
         vm.assertEq(worker.calls(), 1, "the earlier call");
     }
 
+    function test_aTokenThatReturnsFalse_leavesOwedAndExpiringCallsUnmade() external {
+        address forwarder = _deploy(0, 0);
+        for (uint64 i = 0; i < 6; ++i) {
+            bytes memory data = tokenCalls()[i % 3];
+            bytes memory terms = abi.encodePacked(bytes1(0xff), uint16(i < 3 ? 0 : 300), uint40(0), bytes8(0));
+            CertifiedResult memory result = _result(i, bytes.concat(terms, work(), packed(address(token), data)));
+            token.respondWith(abi.encode(false));
+            vm.expectRevert(returnedFalse(data));
+            deliveries.deliver(forwarder, result);
+            token.respondWith(abi.encode(true));
+            deliveries.deliver(forwarder, result);
+        }
+        vm.assertEq(worker.calls(), 6, "each list once");
+    }
+
+    function test_onlyAFirstWordOfZero_fromATokenFunction_isAFailure() external {
+        address forwarder = _deploy(0, 0);
+        CertifiedResult memory result = _result(1, bytes.concat(bytes8(0), packed(address(token), tokenCalls()[0])));
+        bytes[4] memory accepted = [bytes(""), new bytes(31), abi.encode(7), abi.encode(true, false)];
+        for (uint256 i = 0; i < accepted.length; ++i) {
+            token.respondWith(accepted[i]);
+            deliveries.deliver(forwarder, result);
+        }
+        token.respondWith(abi.encode(false, true));
+        _rejects(forwarder, result, AllowedCalls.CallReverted.selector);
+        result.result = bytes.concat(bytes8(0), packed(address(token), abi.encodeCall(Worker.work, ())));
+        deliveries.deliver(forwarder, result);
+    }
+
+    /// @dev Handlers' simulations assume this bound: GAS_PER_CALL in hourglass/chain/encoding/forwarded_calls.py.
+    function test_aFurtherTransfer_costsTheForwarderLessThan3000Gas() external {
+        address forwarder = _deploy(0, 0);
+        vm.etch(address(token), hex"60015f5260205ff3"); // returns true
+        bytes memory transfer = packed(address(token), tokenCalls()[0]);
+        bytes memory calls = bytes.concat(bytes8(0), transfer);
+        _gasOf(forwarder, calls); // warms the storage
+        uint256 single = _gasOf(forwarder, calls);
+        for (uint256 i = 0; i < 180; ++i) {
+            calls = bytes.concat(calls, transfer);
+        }
+        vm.assertTrue(_gasOf(forwarder, calls) - single < 180 * 3_000, "in the longest list");
+    }
+
     function test_decisionsOfEvents_voidOnlyEqualCalls() external {
         address forwarder = _deploy(0, 0);
         deliveries.deliver(forwarder, _result(2, _stated(300, 0, "pool a")));
@@ -562,6 +648,13 @@ contract ResultForwarderTest is Forwarding {
             deliveries.deliver(forwarder, owed);
         }
         vm.assertEq(worker.calls(), 4, "the decision and the debt");
+    }
+
+    function _gasOf(address forwarder, bytes memory calls) private returns (uint256) {
+        CertifiedResult memory result = _result(1, calls);
+        uint256 gasAtStart = gasleft();
+        deliveries.deliver(forwarder, result);
+        return gasAtStart - gasleft();
     }
 
     function _share(uint32 phases, bytes32 payloadHash) private returns (address) {

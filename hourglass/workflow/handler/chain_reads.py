@@ -418,7 +418,8 @@ class ChainReader:
             The return value, as from `read`.
 
         Raises:
-            ContractError: The call would revert or run out of gas, or its target has no code.
+            ContractError: The call would revert or run out of gas, or its target has no code. With `rules: 2`, a
+                token's `transfer`, `transferFrom` or `approve` that returns false raises it too.
             ChainReadError: The agent could not perform the simulation.
             ValueError: The phase has no forwarder for the call.
         """

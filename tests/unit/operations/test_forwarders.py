@@ -11,6 +11,7 @@ from hourglass.cli.workflow.review import review_workflow
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumer_errors import decode_delivery_revert, error_text
+from hourglass.extensions.delivery.contracts.port import RefusalOutcome
 from hourglass.operations.declared.feed_kinds import choose_phase
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.contracts import convert_allowed_calls
@@ -229,6 +230,17 @@ def test_a_reverting_call_of_a_result_is_named_although_the_delivery_cuts_the_er
         calldata("ConsumerFailed(address,bytes)", POOL, reverted_call(reason)[:256])
     )
     assert CallNames.of_loaded().explain(refusal.error).endswith(f"to {TARGET} {shown}")
+
+
+def test_a_token_that_returned_false_is_reported_as_such_and_retried() -> None:
+    selector = calldata("transfer(address,uint256)", POOL, 1)[:4]
+    failure = calldata("CallReverted(address,bytes4,bytes)", TARGET, selector, bytes(32))
+    refusal = decode_delivery_revert(calldata("ConsumerFailed(address,bytes)", POOL, failure))
+    assert (f"to {TARGET} returns false" in refusal.error, refusal.outcome) == (
+        True,
+        RefusalOutcome.TRY_AGAIN,
+    )
+    assert "returns false" not in error_text(reverted_call(bytes(32)))
 
 
 def test_calls_and_entries_are_shown_with_their_arguments_or_else_their_bytes() -> None:

@@ -1,5 +1,6 @@
 """`ctx.chain.simulate` and `ctx.chain.omit_failing` on mocks, and the agent's checks of their requests."""
 
+from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,9 +17,11 @@ from hourglass.runtime.remote_reads import serve_chain_read
 from hourglass.testing.handlers import context_for
 from hourglass.testing.stub_chain import StubChain
 from hourglass.workflow.definition import MAX_CONSUMER_GAS
+from hourglass.workflow.handler.simulation import split_off_failing
 from hourglass.workflow.limits import MAX_RESULT_BYTES
 from hourglass.workflow.review.code_review.returned_calls import find_returned_calls
 from hourglass.workflow.review.code_review.review import review_code
+from hourglass.workflow.rules import Rules, pin_rules
 
 FORWARDER, REMOTE_FORWARDER, BASE = "0x" + "f0" * 20, "0x" + "f1" * 20, 8453
 ABI = "function harvest(uint256 pool) returns (uint256 amount, bool more); error Paused();"
@@ -66,6 +69,43 @@ async def test_a_simulation_returns_the_value_or_raises_the_contracts_error() ->
     assert error.value.data == PAUSED
     with pytest.raises(ContractError, match="has no code"):
         await chain.simulate(Call(FORWARDER, b"work"))
+
+
+TOKEN = contract("0x" + "7a" * 20, "function transfer(address to, uint256 amount) returns (bool)")
+TRANSFERS = [TOKEN.transfer(FORWARDER, amount) for amount in range(4)]
+
+
+@pytest.fixture
+def rules(request: pytest.FixtureRequest) -> Iterator[Rules]:
+    pin_rules(request.param)
+    yield request.param
+    pin_rules(None)
+
+
+@pytest.mark.parametrize("rules", Rules, indirect=True)
+async def test_a_transfer_that_returns_false_fails_only_in_code_with_rules(rules: Rules) -> None:
+    mocks = {TOKEN: {"transfer": lambda _, amount: amount % 2 == 0}, **MOCKS}
+    chain = context_for(new_phase(deliver_to=FORWARDER), chain=mocks).chain
+    assert await chain.simulate(VAULT.harvest(0)) == (0, False)
+    if rules is Rules.UNSTATED:
+        assert (await chain.omit_failing(TRANSFERS), await chain.simulate(TRANSFERS[1])) == (TRANSFERS, False)
+        return
+    assert await chain.omit_failing(TRANSFERS) == TRANSFERS[::2]
+    with pytest.raises(ContractError, match="returned false"):
+        await chain.simulate(TRANSFERS[1])
+
+
+@pytest.mark.parametrize("rules", [Rules.CHECKED], indirect=True)
+async def test_transfers_that_return_false_take_no_gas_from_later_calls(rules: Rules) -> None:
+    requests = []
+
+    async def simulate_with_gas_for_three(calls: list[Call]) -> list[tuple[bool, bytes]]:
+        requests.append(calls)
+        return [(False, bytes(32)) if at < 3 else (True, b"") for at in range(len(calls))]
+
+    items = [[call] for call in (*TRANSFERS[:3], VAULT.harvest(0))]
+    kept, stuck = await split_off_failing(items, simulate_with_gas_for_three)
+    assert (kept, list(stuck), len(requests)) == ([VAULT.harvest(0)], [0, 1, 2], 2)
 
 
 async def test_the_calls_chain_selects_the_forwarder_and_its_gas(monkeypatch: pytest.MonkeyPatch) -> None:

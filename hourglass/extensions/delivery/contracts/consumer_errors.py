@@ -17,6 +17,7 @@ from hourglass.common.terminal_text import printable
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.reasons import Reason
+from hourglass.workflow.encoding.token_calls import is_false_token_result
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 from hourglass.workflow.streams.actions import holds_calls
 
@@ -57,6 +58,7 @@ PANICS = {
 }
 EMPTY_REVERT_MESSAGE = "the call reverted without a reason, or ran out of gas"
 EMPTY_CALL_REVERT = "reverts without a reason, or needs a higher `gas_limit`"
+FALSE_TOKEN_RESULT = "returns false, so check the token's balance, allowance and restrictions"
 MAX_REASON_BYTES = 256
 CALL_REVERTED = keccak(b"CallReverted(address,bytes4,bytes)")[:SELECTOR_BYTES]
 CALL_REASON_START = SELECTOR_BYTES + 4 * WORD_BYTES
@@ -121,6 +123,8 @@ def _describe_reverted_call(data: bytes) -> str:
     # The length limit of a forwarder's revert data ends the recursion.
     reason = data[CALL_REASON_START:][: min(int.from_bytes(length), MAX_REASON_BYTES)]
     cause = f"reverts with {error_text(reason)}" if reason else EMPTY_CALL_REVERT
+    if is_false_token_result(selector, reason):
+        cause = FALSE_TOKEN_RESULT
     return f"the call 0x{selector[:SELECTOR_BYTES].hex()} to {Address(target[-ADDRESS_BYTES:])} {cause}"
 
 

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 STREAM_FORWARDER, RESULT_FORWARDER = "StreamForwarder", "ResultForwarder"
 EARLIER_FORWARDERS = Build(STREAM_FORWARDER, "4362441f"), Build(RESULT_FORWARDER, "4362441f")
+IGNORING_FALSE = *EARLIER_FORWARDERS, Build(STREAM_FORWARDER, "e86bcb3c"), Build(RESULT_FORWARDER, "e86bcb3c")
+"""The builds that count a token's call as made although it returned false."""
 SHARED, SEPARATE_NEEDS = 1 << 31, 1 << 30
 """The flags in the `phaseIndex` of a `ResultForwarder` that several phases share. The lower bits select the phases."""
 OVERHEAD_GAS = 400_000
@@ -59,6 +61,11 @@ async def name_earlier_forwarder(chain: Chain, address: Address, block: Block) -
     """Return the contract's name if it is a forwarder of release 0.8.0, and otherwise "". Raises ChainError."""
     code = await chain.code_at(address, block)
     return next((build.name for build in EARLIER_FORWARDERS if creates(build.contract.bytecode, code)), "")
+
+
+def ignores_false(code: bytes) -> bool:
+    """Return True for the runtime code of a released forwarder that does not check a token's result."""
+    return any(creates(build.contract.bytecode, code) for build in IGNORING_FALSE)
 
 
 def state_after_action(block: int, payload_hash: bytes) -> FeedPrices:

@@ -22,6 +22,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_kinds import CRE_RECEIVER_INTERFACE_ID, is_cre_receiver
 from hourglass.workflow.definition import MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.encoding.abi import encode
+from hourglass.workflow.encoding.token_calls import is_false_token_result
 from hourglass.workflow.handler.simulation import Simulation
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.streams.actions import Action
@@ -91,7 +92,10 @@ async def explain_action_gas(chain: Chain, action: Action) -> str:
 
     async def suffices(gas: int) -> bool:
         outcomes = await chain.simulate_at(Simulation(action.forwarder, gas, calls), block)
-        return all(each and not each.has_reverted for each in outcomes)
+        return all(
+            outcome and not outcome.has_reverted and not is_false_token_result(data, outcome.data)
+            for (_, data), outcome in zip(calls, outcomes, strict=False)
+        )
 
     with suppress(ChainError):
         block, low, high = await chain.head(), action.gas_limit, MAX_CONSUMER_GAS

@@ -9,9 +9,11 @@ from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.consumer_errors import MAX_REASON_BYTES
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderTerms, ReportedResult
+from hourglass.testing.fakes.chain.mock_tokens import find_failed_token_call
 from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import MAX_CONSUMER_GAS, Consumer
@@ -24,12 +26,11 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     WorkflowId,
 )
-from hourglass.workflow.streams.actions import MAX_LIFETIME_S, split_terms
+from hourglass.workflow.streams.actions import MAX_LIFETIME_S, decode_calls, holds_calls, split_terms
 
 DELIVERIES = Address(b"\xde" * ADDRESS_BYTES)
 SET_CONSUMER = keccak(b"setConsumer(bytes32,uint32,address,uint32)")[:SELECTOR_BYTES]
 SET_STARTER = keccak(b"setStarter(address,bool)")[:SELECTOR_BYTES]
-MAX_REASON_BYTES = 256
 GAS_RESERVE = 8_000
 DELIVER_OVERHEAD_GAS = 130_000
 """The gas that `deliver` uses for a 32-byte result, excluding the call to the consumer. Anvil estimates 127,000."""
@@ -109,6 +110,7 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
             raise ConsumerReverted(b"")
         if code.forwarder is not None:
             apply_call_rule(progress, consumer.account, code.forwarder, certified)
+            _make_token_calls(progress, certified.result)
         code.judge(certified, before)
     except ConsumerReverted as error:
         reason = error.data[:MAX_REASON_BYTES]
@@ -194,6 +196,12 @@ def apply_call_rule(
     if is_decision:
         served = {**state.served_needs, need: AttemptStart(progress.now, progress.block.number)}
         progress.state = replace(state, served_needs=served)
+
+
+def _make_token_calls(progress: CallState, result: bytes) -> None:
+    calls = decode_calls(result) if progress.contracts and holds_calls(result) else ()
+    if failure := find_failed_token_call(progress, ((call.to, call.data) for call in calls)):
+        raise ConsumerReverted(load_contract("ResultForwarder").encode_revert("CallReverted", *failure))
 
 
 def read_result_forwarder(limits: ForwarderTerms | None, data: bytes) -> bytes:

@@ -15,9 +15,11 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.consumer_errors import MAX_REASON_BYTES
 from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted
-from hourglass.testing.fakes.chain.delivery_rules import MAX_REASON_BYTES, DeliveriesReverted
+from hourglass.testing.fakes.chain.delivery_rules import DeliveriesReverted
+from hourglass.testing.fakes.chain.mock_tokens import find_failed_token_call
 from hourglass.testing.fakes.chain.rules import (
     ContractState,
     StateMachineSettings,
@@ -232,6 +234,8 @@ def _make_call(call: CallState, address: Address, target: Address, data: bytes, 
     call.min_gas = CHECKS_GAS + needed
     if call.gas < call.min_gas:
         raise _error("TooLittleGas", needed)
+    if failure := find_failed_token_call(call, [(target, data)]):
+        raise _error("CallReverted", *failure)
     if target in models:
         try:
             changed = models[target].transact(call.state, data, address, call.now, call.gas_price_wei)

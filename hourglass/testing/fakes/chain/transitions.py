@@ -64,7 +64,7 @@ class CallState:
     events: list[WorkflowEvent | ConsumerSet | Delivered | ChainLog] = field(default_factory=list)
     reverted: list[RevertedCall] = field(default_factory=list)
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
-    """The mock contracts, by address. The fake state machine calls them only to verify ERC-1271 approvals."""
+    """The mock contracts, by address. The fakes call them only to verify ERC-1271 approvals, and to move tokens."""
     base_fee_wei: int = 0
     origin: Address | None = None
     """The transaction's sender, if this is an internal call."""
