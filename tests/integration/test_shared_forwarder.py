@@ -28,6 +28,7 @@ from hourglass.extensions.delivery.contracts.gas_needs import explain_action_gas
 from hourglass.operations.payer import Payer
 from hourglass.project.contract_addresses import read_addresses, write_addresses
 from hourglass.testing.story import calldata
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.review.definition_warnings import Severity
 from hourglass.workflow.streams.actions import Action, encode_calls
@@ -178,3 +179,25 @@ async def test_a_deployed_forwarder_with_other_phases_or_of_0_8_0_is_an_error(in
     )
     with pytest.raises(ConfigError, match=r"0\.8\.0, whose forwarders cannot serve several phases"):
         await service.command("workflow register workflow.py")
+
+
+async def test_a_forwarder_of_0_9_0_stays_valid_and_gets_a_warning_only_for_tokens(insurance):
+    service, chain = insurance.service, evm(insurance.service.world)
+    network = load_network(service.folder.with_name("network.yaml"))
+    named = read_addresses(service.folder, chain.chain_id)
+    (phases,) = await chain.view(load_contract("ResultForwarder"), insurance.forwarder, "phaseIndex")
+    terms = service.deployed.deliveries, service.world.admin.address, "rain-cover", named["Policy"], phases
+    listed = "pay(uint256,address,uint256)", "reject(uint256)", "transfer(address,uint256)"
+    calls = [(insurance.cover, parse_function_signature(each).selector) for each in listed]
+
+    async def is_warned(release: str | None) -> bool:
+        code = Build("ResultForwarder", release).contract.encode_creation_code((*terms, bytes(32), 0), calls)
+        forwarder = await create(chain, service.world.admin, code)
+        write_addresses(service.folder, chain.chain_id, named | {"Forwarder": forwarder})
+        findings = (await review_workflow("workflow.py", (), None, network)).findings
+        assert [each for each in findings if each.severity is Severity.ERROR] == []
+        return any(each.rule == "unchecked_result" and str(forwarder) in each.text for each in findings)
+
+    assert not await is_warned("e86bcb3c")
+    edit(service, "hourglass.yaml", "    calls:\n", f"    calls:\n      - $Cover.{listed[2]}\n")
+    assert (await is_warned("e86bcb3c"), await is_warned(None)) == (True, False)

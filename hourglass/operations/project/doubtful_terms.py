@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher, get_close_matches
 from itertools import chain
-from pathlib import Path
 
 from hourglass.common.keccak import keccak
 from hourglass.operations.project.allowed_calls import (
@@ -15,26 +14,23 @@ from hourglass.operations.project.allowed_calls import (
     parse_allowed_calls,
 )
 from hourglass.operations.project.argument_units import takes_bare_seconds
-from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.feed_settings import HASHED_TEXT, SELECTOR
 from hourglass.operations.project.named_arguments import setting_name
 from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.project.settings import ProjectConfig, contract_name, is_forwarder
-from hourglass.project.contract_addresses import PROJECT, read_all_addresses, requested_names
-from hourglass.project.contract_objects import loaded_abis
+from hourglass.operations.project.settings import ProjectConfig
+from hourglass.operations.project.target_abis import find_abis
+from hourglass.project.contract_addresses import PROJECT, read_all_addresses
 from hourglass.settings.doubts import explain_bare_duration, find_doubts
 from hourglass.settings.loading import explain_misread_numbers, read_raw_settings
 from hourglass.settings.model_fields import SettingPath, annotation_at, format_setting_path
 from hourglass.settings.raw_settings import iter_leaves
 from hourglass.settings.yaml_text import YamlText
-from hourglass.workflow.encoding.abi_json import read_abi
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
-from hourglass.workflow.encoding.contract_abi import ContractAbi, kind_of
+from hourglass.workflow.encoding.contract_abi import kind_of
+from hourglass.workflow.encoding.token_calls import TOKEN_CALLS
 
 OMITTED = {"max_change": "the price may move without limit", "stale_after": "no price is too old to read"}
 NOT_PLAIN_TEXT = re.compile(r"""["'`“”„‘’«»]|^\s|\s$|^\$|^0x""")
-TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transferFrom(address,address,uint256)"
-"""Authors list these to move a forwarder's tokens, and rarely declare or mock them."""
 JSON_WORD = re.compile(r"""["'](inputs|constructor)\\*["']""")
 
 
@@ -105,13 +101,14 @@ def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> s
     ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
     listed = parse_function_signature(signature).declaration
     views, is_complete, may_be_declared = dict[str, bool](), False, False
-    for abi, members, is_mock in _find_abis(target, project.folder, project.config, section == "contracts"):
+    for abi, members, is_mock in find_abis(target, project.folder, project.config, section == "contracts"):
         functions = {func.signature: func.declaration.is_view for func in chain(*members.functions.values())}
         lacks_listed = may_be_declared and listed.name not in members.functions
         if is_mock and (views.keys() - functions.keys() or lacks_listed):
             continue  # It lacks a declared function, so it is a template's leftover.
         # Solidity declarations usually cover only what the handlers use, and a fallback function may accept any call.
         words, views = set(JSON_WORD.findall(str(abi))), functions | views
+        # Authors list `TOKEN_CALLS` to move a forwarder's tokens, and rarely declare or mock them.
         is_proof = signature not in TOKEN_CALLS or ("constructor" in words and not is_mock)
         is_complete |= is_proof and "inputs" in words and "fallback" not in members.omitted
         for function in (entry for entry in members.unresolved if kind_of(entry) == "function"):
@@ -132,25 +129,6 @@ def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> s
     return (
         f"lists {signature}, which no known ABI of {target} has. {hint and f'Did you mean {hint}? '}{advice}"
     )
-
-
-def _find_abis(
-    name: str, folder: Path, project: ProjectConfig, is_source: bool
-) -> Iterator[tuple[object, ContractAbi, bool]]:
-    """Yield the ABIs that `contract` has loaded for a target and then its compiled one, each with True for a mock's."""
-    pairs = [(f"${key}", str(at).lower()) for book in read_all_addresses(folder) for key, at in book.items()]
-    spellings = {name, name.lower()}.union(*(pair for pair in pairs if name in pair or name.lower() in pair))
-    names = [spelling[1:] for spelling in spellings if spelling.startswith("$")]
-    for (file, *_), (address, chain_id, abi, members) in loaded_abis.items():
-        if Path(file).resolve().is_relative_to(folder.resolve()) and (
-            str(address).lower() in spellings or requested_names(folder, address, chain_id, names)
-        ):
-            yield abi, members, False
-    for key, spec in (project.all_contracts if is_source else project.destination_contracts).items():
-        if key in names and not is_forwarder(spec):
-            with suppress(ValueError):  # It has no members, or is not compiled, which the deployment reports.
-                abi = compiled_contract(folder, contract_name(spec)).contract.abi
-                yield abi, ContractAbi.of(read_abi(abi)), key in project.stand_ins
 
 
 def _is_slip(listed: str, known: str) -> bool:

@@ -11,11 +11,11 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
-from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS, decode_phases
+from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS, decode_phases, ignores_false
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
+from hourglass.operations.project.allowed_calls import CALLS_KEY, listed_functions, parse_allowed_calls
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.contracts import convert_allowed_calls
 from hourglass.operations.project.forwarder_checks import (
@@ -26,14 +26,17 @@ from hourglass.operations.project.forwarder_checks import (
     find_project_of,
     phases_delivering_to,
     replacement_advice,
+    returned_calls,
     returns_calls,
 )
 from hourglass.operations.project.settings import is_forwarder
 from hourglass.operations.project.shared_forwarders import encode_phases
+from hourglass.operations.review.call_results import RESULT_RULE
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
+from hourglass.workflow.encoding.token_calls import TOKEN_CALLS
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.streams.actions import ACTION, CALL, CALLS, OWED
@@ -63,6 +66,8 @@ async def review_deployed_forwarders(
                     ]
                     if text := await review.find_early_expiry():
                         findings.append(Finding(Severity.WARNING, "early_expiry", text, phase.index))
+                    if text := await review.find_unchecked_tokens():
+                        findings.append(Finding(Severity.WARNING, RESULT_RULE, text, phase.index))
             except ChainError as error:
                 if consumer.chain_id is None:
                     raise
@@ -129,6 +134,22 @@ class _Review:
             f"phase's start, which is less than the `timeout` or `calls_expire` of {self.phase.name!r}. Later calls "
             f"are lost. {replacement_advice(entry.name) if entry else ''}"
         ).rstrip()
+
+    async def find_unchecked_tokens(self) -> str:
+        """Return a message if a forwarder of an earlier release would count a token's false as a success."""
+        if not returns_calls(self.phase):
+            return ""
+        entry, address = self._find_entry(), self.consumer.account
+        returned = (function for call in returned_calls(self.phase) for function in call.functions)
+        signatures = {each.signature for each in (listed_functions(entry.calls) if entry else returned)}
+        tokens = sorted(signatures.intersection(TOKEN_CALLS))
+        if not (tokens and ignores_false(await self.chain.code(address))):
+            return ""
+        return (
+            f"The forwarder {address} on chain {self.chain.chain_id} is of release 0.9.0 or earlier, so a call of "
+            f"{' or '.join(tokens)} that returns false counts as made. Unless its tokens revert on every failure, "
+            "replace it: the manual's page upgrade#replace-a-forwarder."
+        )
 
     async def _compare_terms(self, kind: ConsumerKind) -> AsyncIterator[str]:
         phase = self.workflow.compile().phases[self.phase.index]
