@@ -32,6 +32,11 @@ def templates() -> list[str]:
     return sorted(path.parent.name for path in TEMPLATES.glob(f"*/{PROJECT}"))
 
 
+def is_template_mock(contract: str) -> bool:
+    """Return True if a template has a mock contract of this name."""
+    return any(path.stem == contract for path in ARTIFACTS.glob("*/local/*.json"))
+
+
 def complete_template_name(incomplete: str) -> list[str]:
     """Return the template names that start with `incomplete`, for shell completion."""
     return [name for name in templates() if name.startswith(incomplete)]

@@ -10,6 +10,7 @@ from hourglass.operations.project.forwarder_checks import (
     find_project_of,
 )
 from hourglass.operations.project.settings import unknown_contracts
+from hourglass.operations.review.abi_mismatches import review_declared_abis
 from hourglass.operations.review.call_results import review_call_results
 from hourglass.project.contract_objects import loaded_declarations
 from hourglass.workflow.authoring.workflow import Workflow
@@ -51,7 +52,7 @@ def offline_findings(
     if project := find_project_of(workflow):
         problems = find_call_problems(workflow, *project)
         findings += [Finding(Severity.ERROR, FORWARDER_RULE, text, phase) for phase, text in problems]
-    return findings + review_call_results(workflow) + unknown
+    return findings + review_call_results(workflow) + review_declared_abis(workflow) + unknown
 
 
 def _read_source(file: str) -> str:
