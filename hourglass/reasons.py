@@ -701,7 +701,7 @@ class Reason(Enum):
         "result_too_large", Fault.AUTHOR,
         "The value is larger than the protocol allows.",
         "A result, observation or tick's value exceeds its limit in the manual's page reference/phases.",
-        "Return a hash or a summary, and publish the data elsewhere.",
+        "Divide calls among several phases or ticks. Replace data with its hash, and publish the data elsewhere.",
     )
     SECRET_IN_RESULT = (
         "secret_in_result", Fault.AUTHOR,

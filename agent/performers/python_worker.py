@@ -79,7 +79,7 @@ from hourglass.workflow.reducers.fields import reduce_remaining, require_lengths
 from hourglass.workflow.release import with_release
 from hourglass.workflow.rules import Rules, pin_rules
 from hourglass.workflow.starting_event import EventPosition
-from hourglass.workflow.streams.actions import ACTION
+from hourglass.workflow.streams.actions import ACTION, as_calls, require_room_in_result
 from hourglass.workflow.streams.decimals import scale_items, scale_result
 from hourglass.workflow.streams.keyed.observations import KEYED, drop_invalid_items
 from hourglass.workflow.streams.series import TickValue, decode_observations, depth_of
@@ -237,6 +237,8 @@ async def encode_result(phase: Phase[Any], context: Context, value: Any, stop: b
     if context.reader is not None and (omitted := context.reader._omitted):
         DROPPED_KEYS.set(f"Omitted {len(omitted)} of the calls: {'; '.join(omitted[:MAX_REPORTED_KEYS])}.")
     value = await complete_value(phase, context, value)
+    if phase.settings.calls_expire_s is not None:
+        require_room_in_result(as_calls(value), has_terms=True)
     if phase.value_type is KEYED:
         encoded = _encode_keyed(value, phase.decimals)
     else:

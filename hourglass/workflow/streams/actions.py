@@ -10,6 +10,7 @@ Without calls, all forms are empty. Operators therefore agree on an idle tick ev
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from types import NoneType, UnionType
 from typing import Any, TypeVar, Union, get_args, get_origin
 
@@ -98,11 +99,37 @@ def encode_calls(value: object) -> bytes:
     """Encode a call, a list of calls or None. Raises HandlerError."""
     if not (calls := as_calls(value)):
         return b""
-    if (size := _size_of(calls)) > MAX_RESULT_BYTES - CHAIN_ID.size:
-        detail = f"The calls take {size:,} bytes; the limit is {MAX_RESULT_BYTES - CHAIN_ID.size:,}."
-        raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
+    require_room_in_result(calls)
     packed = (CALL_HEADER.pack(call.to, len(call.data)) + call.data for call in calls)
     return CHAIN_ID.pack(calls[0].chain_id or 0) + b"".join(packed)
+
+
+def require_room_in_result(calls: Sequence[Call], *, has_terms: bool = False) -> None:
+    """Raise HandlerError if the calls do not fit in a phase's result."""
+    limit = MAX_RESULT_BYTES - CHAIN_ID.size - TERMS_BYTES * has_terms
+    if _size_of(calls) > limit:
+        # The count leaves room for terms, because phases need `calls_expire` to share a forwarder.
+        count = _count_fitting(calls, MAX_RESULT_BYTES - CHAIN_ID.size - TERMS_BYTES)
+        remedy = (
+            f"Return only the first {count:,}, and the rest from further phases that deliver to the same forwarder."
+            if count
+            else "Shorten the first call's arguments, or divide them among several phases."
+        )
+        raise _too_large_error(calls, f"a result's limit is {limit:,}", remedy)
+
+
+def _count_fitting(calls: Sequence[Call], limit: int) -> int:
+    return sum(size <= limit for size in accumulate(_size_of([call]) for call in calls))
+
+
+def _too_large_error(calls: Sequence[Call], limit: str, remedy: str) -> HandlerError:
+    """Put the remedy into the detail, because an operator's refusal carries only that and the reason."""
+    subject = f"The {len(calls):,} calls take" if len(calls) > 1 else "The call takes"
+    error = HandlerError(
+        Reason.RESULT_TOO_LARGE, f"{subject} {_size_of(calls):,} bytes, but {limit}. {remedy}"
+    )
+    error.advice = "See the manual's page reference/forwarders#long-lists."
+    return error
 
 
 def split_terms(result: bytes) -> tuple[CallTerms | None, bytes]:
@@ -162,13 +189,13 @@ def encode_action(action: Action) -> bytes:
     """Encode a tick's value. Raises HandlerError if the calls do not fit."""
     if not action:
         return b""
-    if (size := _size_of(action.calls)) > MAX_TICK_CALL_BYTES:
-        raise HandlerError(
-            Reason.RESULT_TOO_LARGE,
-            f"The calls take {size:,} bytes, but a tick carries at most {MAX_TICK_CALL_BYTES:,}. Return fewer calls, "
-            "and the rest in the next tick. For a longer call, watch in a stream with `until=True`, and return the "
-            "call from a phase with `when=found(…)`.",
+    if _size_of(action.calls) > MAX_TICK_CALL_BYTES:
+        remedy = (
+            f"Return only the first {count:,}, and the rest in the next tick."
+            if (count := _count_fitting(action.calls, MAX_TICK_CALL_BYTES))
+            else "Watch in a stream with `until=True`, and return the call from a phase with `when=found(…)`."
         )
+        raise _too_large_error(action.calls, f"a tick carries at most {MAX_TICK_CALL_BYTES:,}", remedy)
     header = ACTION_HEADER.pack(action.forwarder, action.block, action.block_hash, action.gas_limit)
     return header + encode_calls(list(action.calls))
 

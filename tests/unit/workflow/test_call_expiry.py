@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from agent.performers.python_worker import encode_result
+from agent.rules.checks import MAX_DETAIL_LENGTH
 from hourglass import (
     Call,
     Consumer,
@@ -15,9 +16,11 @@ from hourglass import (
     contract,
     price_above,
 )
-from hourglass.errors import DefinitionError
+from hourglass.errors import DefinitionError, HandlerError
 from hourglass.operations.review.offline import offline_findings
+from hourglass.reasons import Reason
 from hourglass.testing.handlers import context_for
+from hourglass.workflow.limits import MAX_RESULT_BYTES
 from hourglass.workflow.streams.actions import CallTerms, decode_calls, encode_calls, holds_calls, split_terms
 
 FORWARDER = "0x" + "f0" * 20
@@ -141,3 +144,31 @@ def test_timers_with_several_payloads_are_warned_of():
     assert "unstated_expiry" in [
         finding.rule for finding in offline_findings(workflow, workflow.compile(), ())
     ]
+
+
+TRANSFER = Call(POOL, bytes(68))
+
+
+@pytest.mark.parametrize(
+    ("stated", "calls", "remedy"),
+    [
+        ("never", [TRANSFER] * 200, "only the first 181,"),
+        (None, [TRANSFER] * 182, "only the first 181,"),
+        ("5m", [TRANSFER, Call(POOL, bytes(16_257))], "only the first 1,"),
+        (None, [Call(POOL, bytes(16_355))], "Shorten the first call"),
+    ],
+)
+async def test_calls_that_exceed_a_result_get_advice_about_calls(stated, calls, remedy):
+    _, phase = build(returns=list[Call], calls_expire=stated)
+    with pytest.raises(HandlerError) as error:
+        await encode_result(phase, context_for(phase), calls, False)
+    assert (error.value.reason, remedy in error.value.detail) == (Reason.RESULT_TOO_LARGE, True)
+    assert "hash" not in str(error.value)
+    assert len(error.value.detail) <= MAX_DETAIL_LENGTH
+
+
+@pytest.mark.parametrize(("stated", "size"), [("never", 16_346), (None, 16_354)])
+async def test_calls_may_fill_a_result(stated, size):
+    _, phase = build(calls_expire=stated)
+    result = await encode_result(phase, context_for(phase), Call(POOL, bytes(size)), False)
+    assert len(result) == MAX_RESULT_BYTES

@@ -223,6 +223,11 @@ async def test_perform_data_of_2000_bytes_fits_and_a_longer_call_points_to_until
     assert raised.value.reason is Reason.RESULT_TOO_LARGE
 
 
+async def test_too_many_calls_get_the_number_that_fits_in_a_tick() -> None:
+    with pytest.raises(HandlerError, match="only the first 27, and the rest in the next tick"):
+        await observe(watch([Call(TARGET, bytes(68))] * 28))
+
+
 @pytest.mark.parametrize(
     "value",
     [True, b"data", [None], Call(TARGET, b""), [TARGET.performUpkeep(b""), ON_BASE.performUpkeep(b"")]],
