@@ -48,14 +48,6 @@ func Text(text string) ([]byte, error) {
 	return []byte(text), nil
 }
 
-// Tick encodes one observation of a CONTINUOUS phase. With stop, the operator votes to end the series at this tick.
-func Tick(value []byte, stop bool) []byte {
-	if stop {
-		return append([]byte{1}, value...)
-	}
-	return append([]byte{0}, value...)
-}
-
 // Series is the result of a CONTINUOUS phase.
 type Series struct {
 	// Ticks counts missed ticks too.

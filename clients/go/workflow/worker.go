@@ -103,5 +103,8 @@ func (d Definitions) run(task *WorkflowTask) (result []byte, err error) {
 			result, err = nil, fmt.Errorf("the handler of phase %q panicked: see the performer's log", task.PhaseName)
 		}
 	}()
-	return handler(task)
+	if result, err = handler(task); err != nil {
+		return nil, err
+	}
+	return result, checkEncoding(task, result)
 }

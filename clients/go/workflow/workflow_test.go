@@ -110,6 +110,42 @@ func TestRejectedRequestReachesNoHandler(t *testing.T) {
 	}
 }
 
+func TestResultMustBeATickExactlyInAContinuousPhase(t *testing.T) {
+	phase, task := vector(t)
+	price, _ := Int(big.NewInt(5200))
+	negative, _ := Int(big.NewInt(-1))
+	text := []byte(strings.Repeat("a", wordBytes-1))
+	for name, each := range map[string]struct {
+		phaseType string
+		result    []byte
+		isValid   bool
+	}{
+		"tick":                    {"CONTINUOUS", Tick(price, true), true},
+		"tick of 31 bytes":        {"CONTINUOUS", Tick(price[1:], false), true},
+		"empty tick":              {"CONTINUOUS", Tick(nil, false), true},
+		"copied tick":             {"CONTINUOUS", bytes.Clone(Tick(price, false)), true},
+		"own flag before a text":  {"CONTINUOUS", append([]byte{0}, text...), true},
+		"bare number":             {"CONTINUOUS", price, false},
+		"bare negative number":    {"CONTINUOUS", negative, false},
+		"bare struct":             {"CONTINUOUS", bytes.Repeat(price, 2), false},
+		"bare text":               {"CONTINUOUS", text, false},
+		"nothing":                 {"CONTINUOUS", nil, false},
+		"number in another phase": {"COORDINATION", price, true},
+		"empty result":            {"IMMEDIATE", nil, true},
+		"value of a tick":         {"IMMEDIATE", Tick(price, false)[1:], true},
+		"tick in another phase":   {"COORDINATION", Tick(price, false), false},
+	} {
+		worker := WithPhases(&echoWorker{}, Definitions{task.DefinitionHash: {
+			task.PhaseName: func(*WorkflowTask) ([]byte, error) { return each.result, nil },
+		}})
+		payload := bytes.Replace(phase.Payload, []byte("CONTINUOUS"), []byte(each.phaseType), 1)
+		got, err := worker.HandleTask(&request{phase.TaskId, payload})
+		if (err == nil) != each.isValid || err == nil && !bytes.Equal(got.Result, each.result) {
+			t.Errorf("%s: got %v, %v", name, got, err)
+		}
+	}
+}
+
 func TestPanicInAHandlerBecomesAnError(t *testing.T) {
 	log.SetOutput(io.Discard)
 	defer log.SetOutput(os.Stderr)
