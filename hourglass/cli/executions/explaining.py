@@ -32,6 +32,7 @@ from hourglass.records.explanation import (
     find_departures,
     missing_operators,
 )
+from hourglass.records.failed_attempts import PhaseFailure, explain_other_failures
 from hourglass.records.node_logs import log_files
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
@@ -84,12 +85,20 @@ async def explain(
         explanation = await explain_execution(
             log, sources, execution_id, index, attempt, story.delivered_at, story.names
         )
+        failures = (
+            await explain_other_failures(log, sources, execution_id, explanation, index, story.delivered_at)
+            if attempt is None
+            else []
+        )
         rows = await story.rows(await sources.fetch_snapshots(execution_id), network.names)
         states = story.deliveries or {}
         departures = await _read_departures(chain, explanation.verdict)
-        recovery = await advise_recovery(chain, story, explanation.cause)
+        lost = find_lost_phase(story.execution.status, explanation.cause, failures)
+        recovery = await advise_recovery(chain, story, (lost or explanation).cause)
     row = explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
     row["story"] = tell_story(rows)
+    if failures:
+        row["failures"] = list(map(failure_to_json, failures))
     failed = (state for at in states if index in (None, at) for state in states[at] if state.has_failed)
     if (state := next(failed, None)) and (
         row["advice"].startswith("Nothing to do") or row["cause"] in (None, "forgotten")
@@ -98,12 +107,36 @@ async def explain(
         row["advice"] = without_self_reference(state.failure_reason.advice)
         if row["cause"] != Reason.CONDITION_UNMET.code:
             row["cause"] = state.failure_reason.code
+    elif state is None and lost is not None:
+        lost_row = explanation_to_json(lost, {})
+        row["cause"], row["advice"] = lost_row["cause"], lost_row["advice"]
     if departures is not None:
         row["sentence"] += f" {departures.describe(network.names)}"
         row["departed"] = [str(operator) for operator in departures.operators]
         if departures.blocks_quorum:
             row["advice"] = REPLACE_ADVICE
     return row | recovery
+
+
+def find_lost_phase(
+    status: ExecutionStatus, cause: Reason | None, failures: Sequence[PhaseFailure]
+) -> Explanation | None:
+    """Return the first failure that cost a completed execution a result, if the main `cause` is no failure."""
+    if status is not ExecutionStatus.COMPLETED or _has_failed(status, cause):
+        return None
+    return next((each.explanation for each in failures if each.is_given_up), None)
+
+
+def failure_to_json(failure: PhaseFailure) -> dict[str, Any]:
+    """Convert a failure beside the main explanation to JSON."""
+    row = explanation_to_json(failure.explanation, {})
+    return {
+        "phase": failure.phase,
+        "attempt": failure.attempt,
+        "sentence": row["sentence"],
+        "cause": row["cause"],
+        "tracebacks": row.get("tracebacks", []),
+    }
 
 
 async def _read_departures(chain: EvmChain, verdict: Verdict | None) -> Departures | None:

@@ -1,6 +1,7 @@
 """`hourglass why`: explains why a phase is stalled or failed, with supporting details for each operator."""
 
-from typing import Annotated
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any
 
 import typer
 
@@ -44,10 +45,10 @@ async def why(
         for line in story:
             print_wrapped(f"· {line}")
     context.print_rows("", explanation["proofs"])
-    for found in explanation.get("tracebacks", ()):
-        print_wrapped(f"Traceback of {', '.join(found['operators'])} (most recent call last):")
-        for line in (*found["frames"], *found["exception"].splitlines()):
-            print_wrapped(f"  {line}")
+    _print_tracebacks(explanation.get("tracebacks", ()))
+    for failure in explanation.get("failures", ()):
+        print_wrapped(failure["sentence"])
+        _print_tracebacks(failure["tracebacks"])
     if explanation["advice"]:
         print_wrapped(f"→ {explanation['advice']}")
     for number, step in enumerate(explanation.get("steps", ()), 1):
@@ -56,3 +57,10 @@ async def why(
         typer.echo(f"→ To run the event again with the latest code: {explanation['retry']}")
     if explanation["cause"]:
         print_wrapped(f"  reason code: {explanation['cause']}", dim=True)
+
+
+def _print_tracebacks(tracebacks: Iterable[Mapping[str, Any]]) -> None:
+    for found in tracebacks:
+        print_wrapped(f"Traceback of {', '.join(found['operators'])} (most recent call last):")
+        for line in (*found["frames"], *found["exception"].splitlines()):
+            print_wrapped(f"  {line}")
