@@ -45,6 +45,7 @@ from hourglass.workflow.reducers.basic import Weighed, identical
 from hourglass.workflow.reducers.tolerance import ValueTolerance
 from hourglass.workflow.review.code_review.rules import INDEXED, NEVER_MATCHES
 from hourglass.workflow.review.critical_path import max_duration_s, min_duration_s
+from hourglass.workflow.review.retry_warnings import warn_of_unretryable_call
 from hourglass.workflow.schedules.terms import Overlap
 from hourglass.workflow.streams.actions import Action
 from hourglass.workflow.streams.alarms import FIRST_BACKOFF_S
@@ -117,6 +118,7 @@ def find_definition_warnings(workflow: Workflow, definition: WorkflowDefinition)
             ("unwatched_approvals", _warn_unwatched_approvals(phase, phase_definition)),
             ("skipped_if_late", _warn_skipped_if_slow(phase, phase_definition, workflow)),
             ("acts_twice", _warn_unawaited_report(phase, definition)),
+            ("unretryable_call", warn_of_unretryable_call(phase, workflow, definition)),
             ("unshared_block", _warn_unshared_block(phase, phase_definition)),
             ("unconditional_call", _warn_unconditional_call(phase, phase_definition)),
             ("slow_watch", _warn_slow_watch(phase_definition)),

@@ -1,0 +1,71 @@
+"""Warns about an owed call that a bug would lose for good.
+
+A retry runs every phase again, so it is refused once a phase that returns calls or has a consumer has a result
+(`objection_to_retry`).
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.review.exclusive_phases import may_run_beside, primary_of
+from hourglass.workflow.streams.actions import CALL, CALLS, OWED
+
+
+def warn_of_unretryable_call(
+    phase: Phase[Any], workflow: Workflow, definition: WorkflowDefinition
+) -> Iterator[str]:
+    """Warn if the phase's calls are owed, and another phase can deliver before it has a result."""
+    if phase.settings.calls_expire_s != OWED:
+        return
+    own = primary_of(definition, phase.index)
+    predecessors = _find_predecessors(definition, phase.index)
+    # The nearest predecessor comes first, because the remedy names it.
+    for other in sorted(workflow.phases, key=lambda each: (each.index not in predecessors, -each.index)):
+        if (
+            _delivers(other)
+            and primary_of(definition, other.index) != own
+            and own not in _find_predecessors(definition, other.index)
+            and may_run_beside(definition, phase.index, other.index)
+        ):
+            yield _describe(phase, other, follows=other.index in predecessors)
+            return
+
+
+def _delivers(phase: Phase[Any]) -> bool:
+    return bool(
+        phase.value_type in (CALL, CALLS) or phase.settings.consumer or phase.settings.remote_consumers
+    )
+
+
+def _find_predecessors(definition: WorkflowDefinition, index: PhaseIndex) -> set[PhaseIndex]:
+    """Return the phases that have ended, or are not needed, when this phase starts. Its own primary is not one."""
+    found, waiting = set[PhaseIndex](), [index, primary_of(definition, index)]
+    while waiting:
+        dependencies = definition.phases[waiting.pop()].dependencies
+        new = {each for dependency in dependencies for each in definition.fallback_chain(dependency)} - found
+        found |= new
+        waiting += new
+    return found
+
+
+def _describe(phase: Phase[Any], other: Phase[Any], *, follows: bool) -> str:
+    # `Workflow.after` is no remedy: it does not wait for the delivery, and a policy limits its retries to 15 minutes.
+    trigger = f"an event that the delivery of {other.name!r} emits" if follows else "the same trigger"
+    can_merge = other.settings.calls_expire_s == OWED and _list_chains(other) == _list_chains(phase)
+    verb = (
+        "Return the calls of both phases from one phase, as a `list[Call]`. Or move" if can_merge else "Move"
+    )
+    return (
+        f"Its call is owed, but {other.name!r} {'delivers' if follows else 'can deliver'} first. If this phase then "
+        f"fails, its call is lost, because `hourglass workflow retry` refuses once {other.name!r} has a result. "
+        f"{verb} this phase to a workflow of its own, which starts on {trigger}."
+    )
+
+
+def _list_chains(phase: Phase[Any]) -> set[int | None]:
+    consumers = filter(None, (phase.settings.consumer, *phase.settings.remote_consumers))
+    return {consumer.chain_id for consumer in consumers}
