@@ -513,6 +513,15 @@ class Reason(Enum):
         "Consumer contracts would mistake the result for an old event for the latest result.",
         "The creator can execute the workflow with the same payload. For a guarded result, rerun its workflow.",
     )
+    EVENT_TOO_LONG = (
+        "event_too_long", Fault.AUTHOR,
+        "An event has too much data to start an execution.",
+        "An argument of variable length, such as a proposal's text, makes the event's data exceed 16,608 bytes.",
+        (
+            "If the event's work is owed, do it by hand. To serve such events, start the workflow on a shorter event, "
+            "or read the contract's state in a `watch`."
+        ),
+    )
     RETRY_REFUSED = (
         "retry_refused", Fault.USER,
         "The execution cannot be retried.",

@@ -11,6 +11,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.services.facts import DeclaredService
+from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -18,7 +19,7 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.starting_event import MAX_DATA_BYTES, decode_event_payload
 
 COVER, ETHER = Address(b"\x11" * 20), 10**18
 
@@ -76,6 +77,28 @@ def test_an_event_with_an_ordinary_error_is_restarted() -> None:
     async def script(run: Run) -> None:
         await file_claim(run, workflow, b"typo", 240)
         assert count_starts(run) == 2
+
+    simulate(workflow, 0, script)
+
+
+def test_a_long_event_is_a_risk_until_its_schedule_is_paused_and_resumed() -> None:
+    workflow = claims(ValueError("bug"))
+
+    async def script(run: Run) -> None:
+        ledger = run.network.ledger
+        await file_claim(run, workflow, bytes(MAX_DATA_BYTES + 1), 0)
+        (lost,) = ledger.latest_block.logs
+        await file_claim(run, workflow, b"LH1", 60)
+        assert count_starts(run) == 1
+        (problem,) = (await read_health(run)).problems
+        assert (problem.state, problem.reason) == (ServiceState.AT_RISK, Reason.EVENT_TOO_LONG)
+        assert lost.tx_hash.hex() in problem.detail
+        (schedule,) = ledger.latest_block.state.schedules
+        for is_paused in (True, False):
+            call = CallContract(schedule, load_contract("EventSchedule").encode_call("setPaused", is_paused))
+            ledger.send(call, run.network.admin)
+            ledger.mine()
+        assert (await read_health(run)).state is ServiceState.HEALTHY
 
     simulate(workflow, 0, script)
 

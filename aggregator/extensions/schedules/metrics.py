@@ -35,7 +35,7 @@ STARTED = define_metric("schedules_started_total", COUNTER, "Executions started 
 ABANDONED = define_metric(
     "schedule_events_abandoned_total",
     COUNTER,
-    "Events of creators' own schedules that became too old to start, or whose last execution failed.",
+    "Events of creators' own schedules that were too old or too long to start, or whose last execution failed.",
 )
 METRICS = (DUE, DEPOSIT_EXHAUSTION_TIME, STARTED, ABANDONED)
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.contracts.port import LongEvent, ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.services.health import ServiceEffect, ServiceFunds
 from hourglass.reasons import Reason
@@ -106,6 +106,8 @@ class Trigger:
     """The contract error with which the due occurrence would fail to start."""
     lost: str = ""
     """The reason why the latest upstream result starts nothing, although its work may be owed."""
+    long_events: tuple[LongEvent, ...] = ()
+    """The last day's matching events that were too long to start an execution, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from hourglass.chain.executions.authorization import Authorization
+from hourglass.extensions.schedules.contracts.long_events import find_long_events
 from hourglass.extensions.schedules.contracts.overviews import apply_funding, share_balances
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
@@ -85,9 +86,13 @@ async def read_trigger(
         if window.cache.cut_at:
             return trigger  # The verdict is unknown until the searches are complete.
         awaits = replace(awaits, at_least=await schedules.minimum_event_value(schedule.schedule))
-        if not (occurrences := (await schedules.scan_events((awaits,), None)).occurrences):
+        scan = await schedules.scan_events((awaits,), None)
+        trigger = replace(
+            trigger, long_events=await find_long_events(sources.chain, awaits, scan, window.head)
+        )
+        if not scan.occurrences:
             return trigger
-        occurrence = occurrences[-1]
+        occurrence = scan.occurrences[-1]
         authorization = Authorization(sources.chain, sources.initiators)
         if rejection := await check_upstream(authorization, latest.creator, occurrence):
             return replace(trigger, lost=rejection.detail) if rejection.is_abandoned else trigger

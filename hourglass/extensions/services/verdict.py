@@ -37,7 +37,12 @@ from hourglass.extensions.services.rules.phases import (
     only_payload,
     report_open_phases,
 )
-from hourglass.extensions.services.rules.starts import judge_funds, judge_table_use, judge_triggers
+from hourglass.extensions.services.rules.starts import (
+    judge_funds,
+    judge_long_events,
+    judge_table_use,
+    judge_triggers,
+)
 from hourglass.reasons import Reason
 
 
@@ -92,6 +97,8 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     results = [end.at for run in facts.runs for end in run.completions.values()]
     if not is_idle:
         problems += judge_nodes(facts, open_phases, max(results, default=0))
+    # Last of its state, because an alert names only the first problem, and a third party may cause this one.
+    problems += judge_long_events(facts)
     problems = sorted(dict.fromkeys(problems), key=lambda problem: problem.state.rank)
     return ServiceHealth(
         facts.name,

@@ -14,7 +14,7 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.retries import MAX_RETRIES, as_retry_of
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejection
+from hourglass.extensions.schedules.contracts.port import EventScan, Occurrence, StartRejection
 from hourglass.extensions.schedules.contracts.skips import check_upstream
 from hourglass.extensions.services.triggers import read_trigger
 from hourglass.reasons import Reason
@@ -372,7 +372,9 @@ async def is_upstream(insurer: Insurer, execution: ExecutionId, phase: int) -> b
 async def lost_start(insurer: Insurer, execution: ExecutionId, phase: int) -> str:
     """Return the refusal that `hourglass status` reports for a schedule that awaits the phase's result."""
     chain, schedules = insurer.world.chain, AsyncMock()
-    schedules.scan_events.return_value.occurrences = [occurrence_of(insurer, execution, phase)]
+    schedules.scan_events.return_value = EventScan(
+        (await chain.head()).number, (occurrence_of(insurer, execution, phase),)
+    )
     sources = SimpleNamespace(chain=chain, schedules=schedules, deliveries=None, initiators=insurer.accounts)
     (overview,) = await insurer.schedules.list_served_schedules(for_events=True)
     window = SimpleNamespace(head=await chain.head(), cache=SimpleNamespace(cut_at=0))

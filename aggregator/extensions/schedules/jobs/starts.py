@@ -8,7 +8,7 @@ event schedules separately. It also polls third parties' schedules separately fr
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -37,10 +37,12 @@ from hourglass.extensions.schedules.contracts.calls import (
     name_obstacle,
 )
 from hourglass.extensions.schedules.contracts.listing import MAX_TRACKED, rank_schedules
+from hourglass.extensions.schedules.contracts.long_events import describe_long_events
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
     EventScan,
+    LongEvent,
     Occurrence,
     OccurrenceOutcome,
     ScheduleOverview,
@@ -123,6 +125,8 @@ class EventReader:
     wakeup: asyncio.Event
     """An `asyncio.Event` that wakes the job that starts executions. It is set when a poll finds trigger events."""
     block_s: Callable[[], float]
+    on_long_events: Callable[[ScheduleOverview, Sequence[LongEvent]], None]
+    """Receives the events that are too long to start, at most once per poll. Overlapping scans repeat none."""
     _watched: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _followed: set[Address] = field(default_factory=set)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -149,6 +153,7 @@ class EventReader:
 
     async def _poll_schedule_events(self, schedule: Address) -> None:
         since: BlockNumber | None = None
+        reported: LongEvent | None = None
         poll_token = await self.wait_for_change(None)
         while (overview := self._watched.get(schedule)) is not None:
             assert overview.awaits is not None
@@ -160,6 +165,9 @@ class EventReader:
                     overview.awaits, first, happened, asyncio.get_running_loop().time()
                 ):
                     self.wakeup.set()
+                if unreported := [each for each in happened.long_events if not reported or each > reported]:
+                    self.on_long_events(overview, unreported)
+                    reported = unreported[-1]
                 since = _next_scan_start(happened, self.block_s())
             poll_token = await self.wait_for_change(poll_token)
         self._followed.discard(schedule)
@@ -328,7 +336,12 @@ class StartWork(Work[DueStart]):
         self._missed = MissedRuns(self.schedules, self.authorization.chain)
         self._stream_skips = StreamSkips(self.schedules)
         self._events = EventReader(
-            self.schedules, self.starts, self._wait_for_change, self.wakeup, lambda: self.turns.pace.block_s
+            self.schedules,
+            self.starts,
+            self._wait_for_change,
+            self.wakeup,
+            lambda: self.turns.pace.block_s,
+            self._abandon_long_events,
         )
 
     # ── Polling for due occurrences ───────────────────────────────────────────────────────────────────
@@ -630,6 +643,18 @@ class StartWork(Work[DueStart]):
             self.log_event(
                 start, "a schedule cannot start its execution", refusal.reason, refusal.detail, is_bad=True
             )
+
+    def _abandon_long_events(self, overview: ScheduleOverview, events: Sequence[LongEvent]) -> None:
+        # Anyone can create a schedule for their own events, which must not raise an alert or a warning.
+        self.abandoned += len(events) if overview.is_creator_owned else 0
+        (log.warning if overview.is_creator_owned else log.info)(
+            "an event starts no execution",
+            kind=self.name,
+            reason=Reason.EVENT_TOO_LONG.code,
+            detail=describe_long_events(events),
+            schedule=str(overview.schedule),
+            occurrence=events[-1].block,
+        )
 
     def _mark_started(self, start: DueStart, may_restart: bool) -> None:
         """Mark the occurrence as started. The job checks it again later, in case of a reorg or a failed execution."""

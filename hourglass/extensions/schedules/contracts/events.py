@@ -4,6 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import NamedTuple
 
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, first_block_since
 from hourglass.chain.encoding.codec import Contract, load_contract
@@ -18,6 +19,7 @@ from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
     EventScan,
     EventSchedule,
+    LongEvent,
     Occurrence,
     OccurrenceOutcome,
     Schedules,
@@ -52,6 +54,7 @@ INITIAL_BLOCK_RANGE = 64
 MINING_MARGIN_S = 1_800
 """Time allowed for a start transaction to wait in the mempool, up to a third of the event's maximum age."""
 ALREADY_STARTED = "AlreadyStarted("
+PAYLOAD_TOO_LARGE = "PayloadTooLarge("
 MAX_PAID_STARTS = 3
 """Maximum number of executions per event that a schedule pays for.
 
@@ -74,6 +77,13 @@ TriggerLogs = list[tuple[ChainLog, tuple[bytes, ...]]]
 """Logs that trigger a schedule, each with the topics that the schedule's `start` function needs."""
 Simulate = Callable[[bytes], Awaitable[StartOccurrence | StartRejection]]
 """A function that simulates a call to a schedule. It returns the call to send, or the reason why the call fails."""
+
+
+class _Matches(NamedTuple):
+    """The logs of a block range that match a schedule."""
+
+    logs: TriggerLogs
+    long_events: list[LongEvent]
 
 
 @dataclass(slots=True)
@@ -231,7 +241,7 @@ class LogBasedSchedules(Schedules, ABC):
     """For each schedule, a cache of all logs of the transactions in which the last scan found events."""
     _blocks: dict[Address, int] = field(default_factory=dict, init=False)
     """For each schedule, the current number of blocks per log request."""
-    _scans: BoundedCache[EventSchedule, tuple[BlockNumber, Block, TriggerLogs]] = field(
+    _scans: BoundedCache[EventSchedule, tuple[BlockNumber, Block, _Matches]] = field(
         default_factory=lambda: BoundedCache(CACHE_SIZE), init=False
     )
     """For each schedule, the first block, the head and the logs of the last scan that reached the head."""
@@ -309,6 +319,9 @@ class LogBasedSchedules(Schedules, ABC):
         found = await simulated(encode_start(occurrence))
         if occurrence.event is None or (isinstance(found, StartRejection) and not found.is_over):
             return found
+        if isinstance(found, StartRejection) and found.detail.startswith(PAYLOAD_TOO_LARGE):
+            # The first two builds of the schedule hash no data, so they also reject events that a scan lets through.
+            return replace(found, reason=Reason.EVENT_TOO_LONG, is_abandoned=True)
         if await self.minimum_event_value(occurrence.schedule) is None:
             return found if isinstance(found, StartRejection) else replace(found, is_paid=False)
         if isinstance(found, StartRejection) and found.detail.startswith(ALREADY_STARTED):
@@ -339,18 +352,19 @@ class LogBasedSchedules(Schedules, ABC):
         """
         newest = await self.scan_head()
         waiting = tuple(waiting)
-        found = []
+        found, long_events = [], []
         through = newest.number
         earliest = await self._catch_up_start_block(newest, waiting) if since is None else since
         for schedule in waiting:
             first = BlockNumber(max(earliest, schedule.since))
-            logs, last = await self._scan_trigger_events(schedule, first, newest)
+            matches, last = await self._scan_trigger_events(schedule, first, newest)
             if last == newest.number:
-                self._scans[schedule] = first, newest, logs
+                self._scans[schedule] = first, newest, matches
             through = min(through, last)
-            topics = dict(logs)
+            long_events += matches.long_events
+            topics = dict(matches.logs)
             by_transaction: dict[TxHash, list[ChainLog]] = {}
-            for log, _ in logs:
+            for log, _ in matches.logs:
                 by_transaction.setdefault(log.tx_hash, []).append(log)
             known = self._transaction_logs.get(schedule.address, {})
             self._transaction_logs[schedule.address] = kept = {}
@@ -360,7 +374,7 @@ class LogBasedSchedules(Schedules, ABC):
                     if log in wanted:
                         event = StartingEvent(log.emitter, tx_hash, index, topics[log], log.data)
                         found.append(Occurrence(schedule.address, log.block, event))
-        return EventScan(through, tuple(found), earliest)
+        return EventScan(through, tuple(found), earliest, tuple(long_events))
 
     async def _catch_up_start_block(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
         oldest = min((schedule.since for schedule in waiting), default=head.number)
@@ -393,18 +407,18 @@ class LogBasedSchedules(Schedules, ABC):
 
     async def _scan_trigger_events(
         self, schedule: EventSchedule, first: BlockNumber, head: Block
-    ) -> tuple[TriggerLogs, BlockNumber]:
+    ) -> tuple[_Matches, BlockNumber]:
         """Scan a block range for the events that trigger a schedule.
 
         Returns the logs and the last scanned block. Logs of one block compare equal even if their transactions differ.
 
         The scan stops after `MAX_EVENTS_PER_SCAN` events, because anyone can create a schedule for a very busy
-        contract.
+        contract. Long events do not count, so that they cannot hold back the events after them.
         """
         is_result_trigger, trust = is_phase_result_log(schedule.topics), upstream_trust_of(schedule.topics)
         wanted = schedule.topics[:1] if is_result_trigger else schedule.topics
         earliest = first
-        found, first = await self._reuse_last_scan(schedule, earliest, head)
+        (found, long_events), first = await self._reuse_last_scan(schedule, earliest, head)
         # A scan that reuses nothing asks the endpoint, because it must find what the watcher's query has omitted.
         is_reusing = first > earliest
         while first <= head.number and len(found) < MAX_EVENTS_PER_SCAN:
@@ -416,7 +430,10 @@ class LogBasedSchedules(Schedules, ABC):
             self._blocks[schedule.address] = _next_range_size(size, last - first + 1, len(logs))
             first = BlockNumber(last + 1)
             for log in logs:
-                if not _meets_minimum(schedule.at_least, log):
+                if not meets_minimum(schedule.at_least, log):
+                    continue
+                if (long_event := LongEvent.from_log(log)) is not None:
+                    long_events.append(long_event)
                     continue
                 if not is_result_trigger:
                     found.append((log, log.topics))
@@ -424,22 +441,25 @@ class LogBasedSchedules(Schedules, ABC):
                 topics = await self._topics_with_origin(log)
                 if topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:EXTENDED_TOPIC_COUNT]:
                     found.append((log, topics + (trust.topics if trust else ())))
-        return found, BlockNumber(first - 1)
+            del long_events[:-MAX_EVENTS_PER_SCAN]
+        return _Matches(found, long_events), BlockNumber(first - 1)
 
     async def _reuse_last_scan(
         self, schedule: EventSchedule, first: BlockNumber, head: Block
-    ) -> tuple[TriggerLogs, BlockNumber]:
+    ) -> tuple[_Matches, BlockNumber]:
         """Return the last scan's logs from `first` on that need no request, and the first block that needs one."""
-        start, end, logs = self._scans.get(schedule, (first + 1, head, []))
+        nothing = _Matches([], [])
+        start, end, known = self._scans.get(schedule, (first + 1, head, nothing))
         periods = {(block.timestamp // REUSE_S, block.number // REUSE_BLOCKS) for block in (end, head)}
         if start > first or len(periods) > 1:
-            return [], first
+            return nothing, first
         is_adjacent = {end.hash, end.parent_hash} & {head.hash, head.parent_hash}
         if not is_adjacent and (end.number > head.number or end != await self.chain.block(end.number)):
-            return [], first
+            return nothing, first
         block_s = (head.timestamp - end.timestamp) / max(1, head.number - end.number)
         unread = BlockNumber(max(first, end.number + 1 - REREAD_SPAN.to_blocks(block_s)))
-        return [entry for entry in logs if first <= entry[0].block < unread], unread
+        logs = [entry for entry in known.logs if first <= entry[0].block < unread]
+        return _Matches(logs, [each for each in known.long_events if first <= each.block < unread]), unread
 
     async def _topics_with_origin(self, result: ChainLog) -> tuple[bytes, ...]:
         cache_key = result.emitter, *result.topics
@@ -474,7 +494,8 @@ def _next_range_size(size: int, blocks: int, logs: int) -> int:
     return min(max(size, 2 * blocks), MAX_RANGE)
 
 
-def _meets_minimum(at_least: int | None, log: ChainLog) -> bool:
+def meets_minimum(at_least: int | None, log: ChainLog) -> bool:
+    """Return True if the first word of the log's data reaches a schedule's minimum, or there is no minimum."""
     return not at_least or (
         len(log.data) >= WORD_BYTES and int.from_bytes(log.data[:WORD_BYTES], "big") >= at_least
     )

@@ -6,11 +6,12 @@ from typing import Protocol
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.chain.port import ChainLog
 from hourglass.extensions.schedules.contracts.budget import Demand, Funding, Usage
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
 from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Schedule
-from hourglass.workflow.starting_event import StartingEvent
+from hourglass.workflow.starting_event import MAX_DATA_BYTES, StartingEvent
 
 CATCH_UP_S = 24_000
 """Seconds of chain history that an aggregator scans for trigger events at startup.
@@ -215,6 +216,22 @@ class EventSchedule:
     """
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class LongEvent:
+    """A matching event that no schedule can start. It omits the data, whose length a third party may choose."""
+
+    block: BlockNumber
+    log_index: int
+    transaction: TxHash
+    data_bytes: int
+
+    @classmethod
+    def from_log(cls, log: ChainLog) -> "LongEvent | None":
+        """Return the summary of a log, or None if the log is short enough to start an execution."""
+        size = len(log.data)
+        return cls(log.block, log.log_index, log.tx_hash, size) if size > MAX_DATA_BYTES else None
+
+
 @dataclass(frozen=True, slots=True)
 class EventScan:
     """The occurrences found by one scan for trigger events, and the block range that was scanned."""
@@ -223,6 +240,8 @@ class EventScan:
     occurrences: tuple[Occurrence, ...]
     """The occurrences, grouped by schedule and in chain order within each schedule."""
     first: BlockNumber = field(default=BlockNumber(0), compare=False)
+    long_events: tuple[LongEvent, ...] = ()
+    """The latest matching events that are too long to be occurrences, in the same order."""
 
 
 class Schedules(Protocol):

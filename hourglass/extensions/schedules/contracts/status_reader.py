@@ -6,6 +6,11 @@ from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.long_events import (
+    advise_on_long_events,
+    describe_long_events,
+    find_long_events,
+)
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
@@ -25,6 +30,7 @@ from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
     latest_missed_run,
 )
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 RECENT_RUNS = 10
@@ -47,6 +53,20 @@ async def diagnose_schedule(
 
     `deliveries` is the contract that records which starters a workflow's creator trusts.
     """
+    report = await _diagnose_starts(schedules, address, deliveries)
+    if report.standing.cause is not None or (awaits := report.stands.awaits) is None:
+        return report
+    scan, head = await schedules.scan_events((awaits,), None), await schedules.chain.head()
+    if not (events := await find_long_events(schedules.chain, awaits, scan, head)):
+        return report
+    sentence = f"{report.standing.sentence} {describe_long_events(events)}"
+    status = ScheduleStatus(sentence, Reason.EVENT_TOO_LONG, advise_on_long_events(address))
+    return replace(report, standing=status)
+
+
+async def _diagnose_starts(
+    schedules: EvmSchedules, address: Address, deliveries: EvmDeliveries | None
+) -> ScheduleReport:
     overview, runs = (
         await schedules.add_trigger_names(await schedules.get_overview(address)),
         await _read_runs(schedules, address),

@@ -7,6 +7,7 @@ from hourglass.certificate.table_rule import judge_table
 from hourglass.common.amounts import format_gwei
 from hourglass.extensions.costs.loads import CONSUMER_GAS
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER
+from hourglass.extensions.schedules.contracts.long_events import advise_on_long_events, describe_long_events
 from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
     format_ether,
@@ -58,6 +59,20 @@ def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Service
         partial = f"Only {active} of its {facts.declared_triggers} triggers have a schedule on the chain."
         detail = partial if active else "No schedule on the chain starts it."
         yield build_problem(state, Reason.SERVICE_STOPPED, detail)
+
+
+def judge_long_events(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield one problem for each schedule that has missed long events.
+
+    The service would still act on the next event. If it were unhealthy, whoever can emit the event could raise a
+    critical alert at will, and keep it firing to hide a real failure.
+    """
+    for trigger in facts.triggers:
+        if trigger.long_events:
+            advice = advise_on_long_events(trigger.schedule.schedule)
+            yield build_problem(
+                AT_RISK, Reason.EVENT_TOO_LONG, describe_long_events(trigger.long_events), advice
+            )
 
 
 def _judge_continuity(facts: ServiceFacts, trigger: Trigger) -> Iterator[ServiceProblem]:

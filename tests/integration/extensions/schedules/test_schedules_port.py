@@ -523,6 +523,7 @@ async def test_a_long_event_is_told_by_its_hash_and_started_again_like_any_other
     refused = await scene.refusal(replace(happened, event=longer))
     assert refused.detail.startswith("PayloadTooLarge(8192, ")
     assert refused.is_over, "it takes no other event's place"
+    assert (refused.reason, refused.is_abandoned) == (Reason.EVENT_TOO_LONG, True)
 
 
 async def test_smaller_amounts_start_nothing(scene: Scene) -> None:

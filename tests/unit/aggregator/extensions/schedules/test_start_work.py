@@ -24,6 +24,7 @@ from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
     EventScan,
     EventSchedule,
+    LongEvent,
     Occurrence,
     ScheduleOverview,
     StartedExecution,
@@ -81,6 +82,7 @@ class Contract:
     schedules: list[ScheduleOverview] = field(default_factory=lambda: [timed()])
     happen: dict[Address, tuple[Occurrence, ...]] = field(default_factory=dict)
     refusals: dict[Address, StartRejection] = field(default_factory=dict)
+    long_events: tuple[LongEvent, ...] = ()
     fails: frozenset[object] = frozenset()
     """Reads that never succeed: of a kind of schedules, or of the events for one."""
     starts_take_s: float = 0.0
@@ -106,7 +108,7 @@ class Contract:
         (one,) = waiting
         self._answer(one.address)
         self.asked[one.address] += 1
-        return EventScan(BlockNumber(2_000), self.happen.get(one.address, ()))
+        return EventScan(BlockNumber(2_000), self.happen.get(one.address, ()), long_events=self.long_events)
 
     def _answer(self, question: object) -> None:
         if question in self.fails:
@@ -206,6 +208,19 @@ def test_the_next_one_steps_in_for_one_that_is_gone() -> None:
     second = first_and_second(AT)[1]
     assert work(Contract(), second)[0].started == 0
     assert work(Contract(), second, turn_s=5.0)[0].started == 1
+
+
+@pytest.mark.parametrize(("owner", "abandoned", "level"), [(OTHER, 50, "warning"), (STRANGER, 0, "info")])
+def test_long_events_are_counted_once_and_only_for_the_creators_schedule(
+    owner: Address, abandoned: int, level: str
+) -> None:
+    long_events = tuple(LongEvent(BlockNumber(1), index, NO_TRANSACTION, 20_000) for index in range(50))
+    contract = Contract([for_events(SCHEDULE, owner)], long_events=long_events)
+    with structlog.testing.capture_logs() as logs:
+        (worker,) = work(contract, ME)
+    assert contract.asked[SCHEDULE] > 1
+    assert (worker.abandoned, contract.calls) == (abandoned, [])
+    assert [each["log_level"] for each in logs if each.get("reason") == "event_too_long"] == [level]
 
 
 def test_failing_start_is_retried_with_backoff_and_reported() -> None:
