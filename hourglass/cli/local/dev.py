@@ -28,6 +28,7 @@ from hourglass.cli.local.dev_output import (
     warn,
 )
 from hourglass.cli.local.fork import FORK_URL, ForkOptions, choose_fork, open_fork, warn_about_placeholders
+from hourglass.cli.local.lost_events import print_lost_events
 from hourglass.cli.local.plan import (
     DEFAULT_WORKFLOW,
     MAX_OPERATORS,
@@ -369,6 +370,7 @@ async def run_dev_network(
                 logs = {
                     node.name: (node.process.log, node.process.log.stat().st_size) for node in network.agents
                 }
+                aggregator_log = network.aggregators[0].process.log
                 # After the ready line, the user may be saving a file, so read the workflows before it.
                 workflows = {spec: load_workflow(spec) for spec in served}
                 if upstream is not None:
@@ -383,6 +385,7 @@ async def run_dev_network(
                 async with asyncio.TaskGroup() as group:
                     group.create_task(_print_workflow_events(network, workflows, project))
                     group.create_task(print_handler_output(logs, print_handler_text))
+                    group.create_task(print_lost_events(aggregator_log, print_with_time))
                     group.create_task(changes.watch())
                     if project is not None:
                         group.create_task(project.watch_contracts(network))
