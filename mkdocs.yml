@@ -152,6 +152,7 @@ nav:
       - Workflows:
           - Python API: reference/python.md
           - Phase types and limits: reference/phases.md
+          - reference/meaning.md
           - reference/phase-options.md
           - reference/reducers.md
           - reference/triggers.md

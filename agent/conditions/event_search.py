@@ -32,6 +32,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     WorkflowId,
 )
+from hourglass.workflow.release import phase_with_release
 
 MAX_LOOK_BACK_BLOCKS = 50_400
 """A week on Ethereum. Anyone can start an execution with an older event, from which no search begins."""
@@ -206,7 +207,7 @@ class EventSearch:
     async def _find_first_position(self) -> tuple[BlockNumber, int]:
         """Return the block and the log index from which the attempt's events count."""
         snapshot = self.code.snapshot
-        if not snapshot.phase.metadata.endswith(EARLIER_EVENTS_MARKER):
+        if not phase_with_release(snapshot.phase, None).metadata.endswith(EARLIER_EVENTS_MARKER):
             return snapshot.view.started_block, 0
         began = await self.cache.find_execution_start(self.code.request.slot, snapshot.view, self.chain)
         event = snapshot.event_position

@@ -27,7 +27,9 @@ ADDED_BY: dict[Rules, tuple[str, ...]] = {
     Rules.CHECKED: (
         "A comparison that cannot hold as written raises an error, instead of certifying the wrong branch.",
         "With a new forwarder, a timer's call expires 5 minutes after its phase's timeout, instead of 30.",
+        "`simulate` and `omit_failing` treat a token call that returns false as failed.",
         "An observation is skipped with the branch that it follows.",
+        "A branch needs the phases in its `after`, even if its condition tests them in `any_of`.",
         "A wait also sees the events that came before its phase started.",
         "A phase that can never run, or whose condition the chain would misread, does not load.",
     ),

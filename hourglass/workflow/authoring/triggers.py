@@ -440,8 +440,8 @@ def call_returns_true(
 ) -> Condition:
     """Require a contract's view function to return true at the latest confirmed block.
 
-    Unlike `chain_event`, the condition also holds if the state changed before the phase started. A call that reverts
-    counts as false. The phase must use `triggered_by="operators"`.
+    Unlike `chain_event`, the condition also holds if the state changed before the execution started. A call that
+    reverts counts as false. The phase must use `triggered_by="operators"`.
 
     Choose a function that keeps returning true once it has done so. The handler reads the chain at the block in which
     the return value became true.
