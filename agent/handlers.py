@@ -22,6 +22,7 @@ from agent.ticks.stream_values import (
     require_alarm_kept,
     value_count_after_tick,
 )
+from hourglass.certificate.keyed_reduction import quorum_weights
 from hourglass.certificate.slots import ContractKind
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HandlerError, PermanentError
@@ -239,6 +240,7 @@ class Handlers:
             snapshot.phase,
             observations,
             proposal.slot.execution_id,
+            quorum_weights(table.total_weights, view.consensus_threshold)[0],
         )
         value = await self._performer_for(snapshot).reduce(reduction, REDUCE_TIMEOUT_S)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.

@@ -80,6 +80,8 @@ class Reduction:
     phase: PhaseDefinition
     observations: Sequence[tuple[bytes, StakeWeight]]
     execution_id: ExecutionId | None = field(default=None, compare=False)
+    quorum: int = field(default=0, compare=False)
+    """The stake that meets the phase's threshold, in the unit of the observations' weights."""
 
 
 class Performer(Protocol):

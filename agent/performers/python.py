@@ -226,6 +226,7 @@ class PythonPerformer:
             "phase": reduction.phase_index,
             "execution": reduction.execution_id,
             "observations": [(value, str(weight)) for value, weight in reduction.observations],
+            "quorum": str(reduction.quorum),
         }
         return _require_bytes(
             await self._request(reduction.definition_hash, timeout_s, {}, {"kind": "reduce", **request})

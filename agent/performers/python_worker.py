@@ -331,7 +331,7 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
     listed = seen if isinstance(seen, list) else [seen]
     if all(isinstance(item, bytes) for item in listed):
         return [bytes(item) for item in listed]
-    if type(seen) is int:
+    if isinstance(seen, int) and not isinstance(seen, bool):
         return [INT.encode(seen)]
     invalid_type = next(type_name(item) for item in listed if not isinstance(item, bytes))
     given = f"a list of {invalid_type}" if isinstance(seen, list) else invalid_type
@@ -400,18 +400,30 @@ def _http_session(request: Message) -> HttpSession | None:
     return HttpSession(request["http"]) if "http" in request else None
 
 
+def _is_skipped_by_quorum(stakes: list[tuple[bytes, StakeWeight]], quorum: int) -> bool:
+    """Return True if a quorum has skipped the phase, and False if one has observed. Otherwise raise HandlerError.
+
+    All honest operators agree on this, so a vote within the proposal would let a minority decide.
+    """
+    skipping = sum(weight for raw, weight in stakes if raw == SKIPPED_RESULT)
+    observing = sum(weight for _, weight in stakes) - skipping
+    if skipping and observing and max(skipping, observing) < quorum:
+        raise HandlerError(
+            Reason.REDUCER_FAILED,
+            "The operators disagree on whether the phase's branch was taken, and neither side is a quorum.",
+        )
+    return skipping > observing
+
+
 def reduce(workflow: Workflow, request: Message) -> bytes:
     """Run one reducer."""
     phase = workflow.phases[request["phase"]]
     if phase.reducer is None:
         raise HandlerError(Reason.REDUCER_FAILED, f"Phase {phase.name!r} has no reducer.")
     stakes = [(raw, StakeWeight(int(weight))) for raw, weight in request["observations"]]
-    if phase._gate is not None:
-        # All honest operators agree on whether the phase is skipped, and they hold most of a proposal's stake.
-        skipping = sum(weight for raw, weight in stakes if raw == SKIPPED_RESULT)
-        if 2 * skipping > sum(weight for _, weight in stakes):
-            return SKIPPED_RESULT
-    observed = [each for each in stakes if phase._gate is None or each[0] != SKIPPED_RESULT]
+    if phase._gate is not None and _is_skipped_by_quorum(stakes, int(request["quorum"])):
+        return SKIPPED_RESULT
+    observed = [each for each in stakes if not phase._is_placeholder(each[0])]
     observations = decode_observations(observed, phase.phase_type, phase.value_type)
     try:
         reduced = reduce_remaining(phase.reducer, observations, sum(weight for _, weight in stakes))

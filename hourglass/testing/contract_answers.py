@@ -130,9 +130,8 @@ def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:
                     f"the mock function for {signature!r} must be synchronous: write it as `def`, not `async "
                     "def`"
                 )
-            if signature in ACCOUNT_KEYS and not (
-                isinstance(address, Contract) and signature in dir(address)
-            ):
+            is_account_key = isinstance(signature, str) and signature in ACCOUNT_KEYS
+            if is_account_key and not (isinstance(address, Contract) and signature in dir(address)):
                 is_storage = signature == "storage"
                 setattr(
                     contract,

@@ -79,7 +79,11 @@ class DirectPerformer:
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         """Run the phase's reducer."""
-        request = {"phase": reduction.phase_index, "observations": reduction.observations}
+        request = {
+            "phase": reduction.phase_index,
+            "observations": reduction.observations,
+            "quorum": reduction.quorum,
+        }
         return python_worker.reduce(self._find_workflow(reduction.definition_hash), request)
 
     async def _run(self, function: Callable[..., Awaitable[T]], work: PerformerCall, timeout_s: float) -> T:

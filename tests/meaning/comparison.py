@@ -9,6 +9,7 @@ from meaning import sources
 from meaning.execution import OPERATOR_SET, Execution, as_read, register
 from meaning.generators import choose_scenario
 from meaning.interpreter import STOPPED, Interpreter, KnownWorld, has_result
+from meaning.programs import Found, leaves
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -25,6 +26,13 @@ REFUSALS = {
     "it compares a number with": "function that returns a bool",
     "only an int or a Decimal can be compared": "function that returns a bool",
     "must have the same dependencies": "",
+    "not Decimal": "use a Decimal",
+    "needs the object of a phase with `decimals`": "pass that, or an int",
+    "is never negative": "an unsigned number",
+    "the value that a result is compared with": "it must be",
+    "bytes, but at most": "split the phase",
+    "only operators can run": "remove `triggered_by",
+    "NonEmptyResult": "when=lambda ctx",
     "nested more than": "flatten them",
     "only operators can check": "remove `triggered_by",
     "which only operators can check": "remove `triggered_by",
@@ -115,6 +123,12 @@ def _check_refusal(detail, interpreter, rules, is_ordinary):
     if reason == NEVER_RUNS:
         name = re.search(r"phase '(p\d+)", detail)[1]
         assert not interpreter.can_run(name), detail
-    elif is_ordinary:
+    elif is_ordinary and not (rules is Rules.UNSTATED and _finds_unsigned(interpreter)):
         # Without `rules`, an observation is not skipped, so a delivery after one must list the branch.
         assert (rules, "it can deliver" in detail) == (Rules.UNSTATED, True), detail
+
+
+def _finds_unsigned(interpreter):
+    """Return True for `found` of an unsigned result, which only operators evaluate in a project without `rules`."""
+    tests = (leaf for step in interpreter.steps.values() for leaf, _ in leaves(step.condition))
+    return any(isinstance(leaf, Found) and interpreter.is_in_code(leaf) for leaf in tests)

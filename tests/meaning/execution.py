@@ -167,7 +167,7 @@ class Execution:
 
     def _agree(self, phase, observed):
         if phase.phase_type is PhaseType.COORDINATION:
-            request = {"phase": phase.index, "observations": [(observed, 1)]}
+            request = {"phase": phase.index, "observations": [(observed, 1)], "quorum": 1}
             return python_worker.reduce(self.module.flow, request)
         if phase.phase_type is not PhaseType.CONTINUOUS:
             return observed

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from meaning.programs import (
     CENT,
     RANGES,
+    STYLES,
     All,
     AnyOf,
     Compare,
@@ -20,6 +21,7 @@ from meaning.programs import (
     Wait,
     leaves,
     named_phases,
+    neighbours,
 )
 
 MAX_PHASES = 16
@@ -33,6 +35,8 @@ CONSTANTS = {
     "Decimal": (Decimal("0.97"), Decimal("1.03"), Decimal("-2.50")),
     "Verdict": (5, 80),
 }
+ODD_CONSTANTS = (1, 0, -1, 2**64, 2**255, 2**256, Decimal(1), Decimal("0.975"))
+"""Constants for any type, which may be outside its range or in another unit."""
 SAMPLES = {
     "str": ("", "a", "thirty-two bytes, as is one word"),
     "bytes": (b"", b"\0", bytes(31) + b"\1"),
@@ -46,6 +50,7 @@ class Writer:
 
     draw: object
     steps: dict = field(default_factory=dict)
+    makes_slips = False
 
     def pick(self, options):
         return options[self.draw(st.integers(0, len(options) - 1))] if len(options) > 1 else options[0]
@@ -58,8 +63,9 @@ class Writer:
         return tuple(dict.fromkeys(self.pick(names[::-1]) for _ in range(count)))
 
     def add(self, kind, **fields):
-        name = f"p{len(self.steps)}"
-        self.steps[name] = Step(name, kind, **fields)
+        name, bits = f"p{len(self.steps)}", self.draw(st.integers(0, 2 ** len(STYLES) - 1))
+        style = frozenset(each for at, each in enumerate(STYLES) if bits >> at & 1)
+        self.steps[name] = Step(name, kind, style=style, **fields)
         return name
 
     def test_of(self, name, in_python=False):
@@ -67,15 +73,17 @@ class Writer:
         if step.kind == "monitor" or step.type in SAMPLES or (step.type in RANGES and self.sometimes(12)):
             return Found(name)
         if step.type == "bool":
-            return self.pick([Flag(name), Compare(name, "==", False), Compare(name, "!=", False)])
+            return self.pick([Flag(name), Compare(name, self.pick(SYMBOLS[4:]), self.pick((False, True)))])
         spelling = "operator" if in_python else self.pick(("operator", "constructor", "reversed"))
-        return Compare(name, self.pick(SYMBOLS), self.pick(CONSTANTS[step.type]), spelling)
+        constants = ODD_CONSTANTS if self.makes_slips and self.sometimes(15) else CONSTANTS[step.type]
+        return Compare(name, self.pick(SYMBOLS), self.pick(constants), spelling)
 
     def condition_on(self, names, depth=2, in_python=False):
         form = self.pick("tttttnao") if depth else "t"
         if form == "t":
             return self.test_of(self.pick(names[::-1]), in_python)
-        parts = (self.condition_on(names, depth - 1, in_python) for _ in range(1 if form == "n" else 2))
+        count = 1 if form == "n" else self.pick((2, 2, 2, 2, 3, 7, 8))
+        parts = (self.condition_on(names, depth - 1 if count < 4 else 0, in_python) for _ in range(count))
         return Not(*parts) if form == "n" else (All if form == "a" else AnyOf)(tuple(parts))
 
     def decided_condition(self, names):
@@ -159,6 +167,8 @@ def ordinary_workflows(draw):
 
 class GraphWriter(Writer):
     """Draws any graph, with all options."""
+
+    makes_slips = True
 
     def usable(self):
         fallbacks = {step.on_failure for step in self.steps.values()}
@@ -259,7 +269,7 @@ class GraphWriter(Writer):
             sources = tuple(name for name in fields["reads"] if self.steps[name].type == "int")
             kind, fields = ("combine", {"after": sources}) if sources else ("immediate", fields)
         name = self.add(kind, **fields)
-        if kind in ("immediate", "coordination", "conditional", "source") and self.sometimes(8):
+        if kind in ("immediate", "coordination", "conditional", "source") and self.sometimes(5):
             self.add_fallback(self.steps[name])
 
     def is_wait(self, condition):
@@ -282,6 +292,8 @@ class GraphWriter(Writer):
         options["delivers"] = primary.delivers
         fallback = self.add("immediate", on_failure=self.pick(("fail", "continue")), **options)
         self.steps[primary.name] = replace(primary, on_failure=fallback)
+        if self.sometimes(5):
+            self.add_fallback(self.steps[fallback])
 
 
 @st.composite
@@ -308,7 +320,7 @@ def choose_scenario(steps, random, may_fail):
             if step.type == "Decimal"
             else (1, RANGES.get(step.type, RANGES["int"]))
         )
-        near = [value + offset * unit for value in constants for offset in (-1, 0, 1)]
+        near = [value for constant in constants for value in neighbours(constant, unit)]
         numbers = [value for value in (*near, *near, 0, 1, low, high) if low <= value <= high]
         value = random.choice(SAMPLES.get(step.type, numbers))
         values[step.name] = {"bool": bool, "Decimal": Decimal}.get(step.type, lambda same: same)(value)

@@ -17,6 +17,7 @@ from meaning.programs import (
     Wait,
     leaves,
     named_phases,
+    neighbours,
 )
 
 SKIPPED, FAILED, STOPPED = "is skipped", "has failed", "the execution has failed"
@@ -100,7 +101,8 @@ class Interpreter:
         return is_in_code or not self.holds(step.condition, ends, Uneventful(), step.name)
 
     def is_in_code(self, leaf):
-        is_list = isinstance(leaf, Found) and self.steps[leaf.phase].type in ("str", "bytes", "list[int]")
+        types = ("str", "bytes", "list[int]", *(() if self.has_rules_2 else ("Uint64", "Uint256")))
+        is_list = isinstance(leaf, Found) and self.steps[leaf.phase].type in types
         return is_list or (isinstance(leaf, Wait) and leaf.spelling == "call")
 
     def is_guarded(self, name):
@@ -210,7 +212,7 @@ class Interpreter:
         unit, (low, high) = CENT if kind == "Decimal" else 1, RANGES.get(kind, RANGES["int"])
         constants = [0, 1, *(leaf.value for leaf in tests if isinstance(leaf, Compare))]
         samples = {}
-        for value in (constant + step * unit for constant in constants for step in (-1, 0, 1)):
+        for value in (value for constant in constants for value in neighbours(constant, unit)):
             if low <= value <= high and (kind in RANGES or kind == "Decimal" or value in (0, 1)):
                 ends = dict.fromkeys(own | self.primaries_of(name), (value,))
                 decided = (

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from decimal import Decimal
+from fractions import Fraction
 
 RANGES = {
     "int": (-(2**255), 2**255 - 1),
@@ -10,6 +11,7 @@ RANGES = {
     "bool": (0, 1),
 }
 """The types that the state machine can compare, apart from `Decimal`."""
+STYLES = ("names", "fallback first", "nested code", "def", "async def", "helper", "defaults", "list")
 CENT = Decimal("0.01")
 
 
@@ -89,6 +91,8 @@ class Step:
     run_if_skipped: bool = False
     skip_if_unmet: bool = False
     delivers: bool = False
+    style: frozenset[str] = frozenset()
+    """Choices of spelling that must not change the meaning, from `STYLES`."""
 
 
 @dataclass(frozen=True)
@@ -118,3 +122,9 @@ def leaves(condition, is_negated=False):
 
 def named_phases(condition):
     return list(dict.fromkeys(leaf.phase for leaf, _ in leaves(condition) if hasattr(leaf, "phase")))
+
+
+def neighbours(constant, unit):
+    """Return the multiples of `unit` at and beside a constant."""
+    count = int(Fraction(constant) / Fraction(unit))
+    return [Decimal(f"{each}e-2") if unit == CENT else each for each in (count - 1, count, count + 1)]

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from types import ModuleType
 
-from meaning.programs import All, AnyOf, Compare, Delivered, Flag, Found, Function, Not, Wait
+from meaning.programs import All, AnyOf, Compare, Delivered, Flag, Found, Function, Not, Wait, named_phases
 
 import hourglass
 
@@ -52,34 +52,56 @@ def write_condition(condition, steps):
             return f"{value!r} {REVERSED[symbol]} {phase}"
         case Compare(phase, symbol, value, spelling):
             return f"{CONSTRUCTORS[symbol]}({phase}{'.index' * (spelling == 'index')}, {value!r})"
-        case Function(test, "condition"):
-            return f"lambda ctx: {write_condition(test, steps)}"
-        case Function(test, _, checks):
-            return f"lambda ctx: {write_python(test, steps, checks)}"
 
 
-def write_python(test, steps, checks):
+def write_python(test, steps, checks, refer=str):
     match test:
         case Not(part):
-            return f"(not {write_python(part, steps, checks)})"
+            return f"(not {write_python(part, steps, checks, refer)})"
         case All(parts) | AnyOf(parts):
             joint = " and " if isinstance(test, All) else " or "
-            return f"({joint.join(write_python(part, steps, checks) for part in parts)})"
-    value, kind = f"ctx.result({test.phase})", steps[test.phase].type
-    value = {"Decimal": f"{test.phase}.to_decimal({value})", "Verdict": f"{value}.confidence"}.get(
-        kind, value
-    )
+            return f"({joint.join(write_python(part, steps, checks, refer) for part in parts)})"
+    phase, kind = refer(test.phase), steps[test.phase].type
+    value = f"ctx.result({phase})"
+    value = {"Decimal": f"{phase}.to_decimal({value})", "Verdict": f"{value}.confidence"}.get(kind, value)
     written = f"{value} {test.operator} {test.value!r}" if isinstance(test, Compare) else f"bool({value})"
-    return f"(ctx.has_result({test.phase}) and {written})" if test.phase in checks else written
+    return f"(ctx.has_result({phase}) and {written})" if test.phase in checks else written
+
+
+def write_function(step, steps):
+    """Return the lines that must precede the step, and the expression for its condition's function."""
+    function, style, name = step.condition, step.style, f"{step.name}_test"
+    named, lines, parameters, refer = named_phases(function.test), "", "ctx", str
+    is_test = function.form == "test"
+    if is_test and not function.checks and "list" in style:
+        lines, refer = f"{name}ed = [{', '.join(named)}]\n", lambda phase: f"{name}ed[{named.index(phase)}]"
+    elif is_test and not function.checks and "defaults" in style and "helper" not in style:
+        parameters = ", ".join(["ctx", *(f"{phase}={phase}" for phase in named)])
+    if function.form == "condition":
+        body = write_condition(function.test, steps)
+    else:
+        body = write_python(function.test, steps, function.checks, refer)
+    if "nested code" in style:
+        body = f"[{body} for _ in range(1)][0]"
+    if is_test and "helper" in style:
+        lines, body = f"{lines}def {name}_helper(ctx):\n    return {body}\n", f"{name}_helper(ctx)"
+    if keyword := next((each for each in ("async def", "def") if each in style), None):
+        return f"{lines}{keyword} {name}({parameters}):\n    return {body}\n", name
+    return lines, f"lambda {parameters}: {body}"
 
 
 def write_step(step, steps):
-    condition = step.condition and write_condition(step.condition, steps)
-    options = [f"after=[{', '.join(step.after)}]"] * bool(step.after and step.kind != "combine")
+    if isinstance(step.condition, Function):
+        before, condition = write_function(step, steps)
+    else:
+        before, condition = "", step.condition and write_condition(step.condition, steps)
+    listed = ", ".join(map(repr if "names" in step.style else str, step.after))
+    options = [f"after=[{listed}]"] * bool(step.after and step.kind != "combine")
+    on_failure = step.on_failure if follows_its_fallback(step, steps) else repr(step.on_failure)
     is_test = getattr(step.condition, "form", "") == "test"
     options += ["timeout='5m'"] * (not is_test)
     options += ["run_if_skipped=True"] * step.run_if_skipped + ["skip_if_unmet=True"] * step.skip_if_unmet
-    options += [f"on_failure={step.on_failure!r}"] * (step.on_failure != "fail")
+    options += [f"on_failure={on_failure}"] * (step.on_failure != "fail")
     options += [f"attempts={step.attempts}"] * (step.attempts > 1) + [
         f"deliver_to={CONSUMER!r}"
     ] * step.delivers
@@ -101,17 +123,26 @@ def write_step(step, steps):
     reads = "".join(
         f"{name!r}: ctx.result({name}) if ctx.has_result({name}) else None, " for name in step.reads
     )
+    inputs = f"[{{{reads}}} for _ in range(1)][0]" if "nested code" in step.style else f"{{{reads}}}"
     return (
-        f"@flow.{decorator}({', '.join([*first, *options])})\n"
+        f"{before}@flow.{decorator}({', '.join([*first, *options])})\n"
         f"async def {step.name}(ctx: Context) -> {step.type}:\n"
-        f"    return handle({step.name!r}, {{{reads}}})\n"
+        f"    return handle({step.name!r}, {inputs})\n"
     )
 
 
+def follows_its_fallback(step, steps):
+    return "fallback first" in step.style and step.on_failure in steps
+
+
 def write(steps):
-    by_name = {step.name: step for step in steps}
+    by_name, ordered = {step.name: step for step in steps}, list(steps)
+    for step in steps:
+        if follows_its_fallback(step, by_name):
+            ordered.remove(fallback := by_name[step.on_failure])
+            ordered.insert(ordered.index(step), fallback)
     opening = "flow = Workflow('flow', operator_set=OPERATOR_SET, threshold='66.67%')\n"
-    return "\n".join([opening, *(write_step(step, by_name) for step in steps)])
+    return "\n".join([opening, *(write_step(step, by_name) for step in ordered)])
 
 
 def load(source, operator_set):

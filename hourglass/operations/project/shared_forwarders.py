@@ -7,6 +7,8 @@ from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS, SH
 from hourglass.workflow.authoring.call_expiry import default_result_age_s
 from hourglass.workflow.conditions.formulas import FALSE
 from hourglass.workflow.conditions.outcomes import Outcomes
+from hourglass.workflow.conditions.published_exclusion import exclude_each_other
+from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.streams.actions import MAX_LIFETIME_S
@@ -68,5 +70,22 @@ def _are_branches(definition: WorkflowDefinition, indexes: Sequence[int]) -> boo
         first in definition.fallback_chain(second)
         or second in definition.fallback_chain(first)
         or outcomes.runs(first) & outcomes.runs(second) is FALSE
+        for first, second in combinations(map(PhaseIndex, indexes), 2)
+    )
+
+
+def were_known_as_branches(definition: WorkflowDefinition, indexes: Sequence[int]) -> bool:
+    """Return True if release 0.9.0 could prove `_are_branches`. If not, its forwarder has separate needs."""
+    # Another phase's result may come from its fallback, and then proves nothing about its condition.
+    conditions = [
+        decode(phase.trigger_condition, phase.dependencies)
+        if phase.trigger_condition and (index in indexes or phase.fallback is None)
+        else None
+        for index, phase in enumerate(definition.phases)
+    ]
+    return all(
+        first in definition.fallback_chain(second)
+        or second in definition.fallback_chain(first)
+        or exclude_each_other(first, second, conditions)
         for first, second in combinations(map(PhaseIndex, indexes), 2)
     )

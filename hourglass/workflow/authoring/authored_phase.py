@@ -120,6 +120,8 @@ class Stated:
     """The names of the phases whose results the condition's function reads."""
     checked: tuple[str, ...] = ()
     """The names of the phases for which that function calls `has_result`."""
+    test: When | None = None
+    """The author's function, if the compiler has added the phase to run it."""
 
 
 _phases_as_values: ContextVar[list[str] | None] = ContextVar("phases_as_values", default=None)

@@ -19,8 +19,8 @@ from hourglass.workflow.authoring.call_expiry import with_reads_at
 from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOptions
 from hourglass.workflow.authoring.decisions import build_test, returned_true
 from hourglass.workflow.authoring.earlier_events import list_ancestors
-from hourglass.workflow.authoring.named_phases import builds_condition
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
+from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
 from hourglass.workflow.conditions.forms import conjuncts, opposite
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -181,7 +181,7 @@ class BranchPhases(ConditionalPhases):
         reads_at: Phase[Any] | None = None,
     ) -> Phase[Any]:
         where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
-        if callable(when) and timeout is None and not builds_condition(when):
+        if callable(when) and timeout is None and not Reach.of(when).builds_condition:
             when = self._add_test(handler, when, previous, operator_set, threshold, common)
         is_else = when is None and previous is not None
         given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]
@@ -200,7 +200,7 @@ class BranchPhases(ConditionalPhases):
             timeout = ACTION_TIMEOUT
         common = _with_call_defaults(common, handler, where)
         phase = self._build_conditional(
-            handler, given, operator_set, threshold, timeout, WaitOptions(), common
+            handler, given, operator_set, threshold, timeout, WaitOptions(), common, is_branch=True
         )
         if reads_at is not None:
             phase = with_reads_at(phase, reads_at)

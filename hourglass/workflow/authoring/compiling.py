@@ -7,7 +7,7 @@ from typing import Any
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.comparisons import find_misread_comparisons, with_unsigned_order
-from hourglass.workflow.authoring.gate_checks import check_gates
+from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
 from hourglass.workflow.conditions.forms import NEVER
@@ -142,7 +142,8 @@ def _resolve_phase_index(
 
 def read_computed_condition(given: Any, phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules) -> Any:
     """Return the condition that a function's value stands for under these rules. Raises DefinitionError."""
-    if isinstance(phase.when, NonEmptyResult) or (rules < Rules.CHECKED and not phase._is_corrected):
+    is_as_published = rules is Rules.AS_PUBLISHED or (rules is Rules.UNSTATED and not is_corrected(phases))
+    if is_as_published or isinstance(phase.when, NonEmptyResult):
         return given
     if isinstance(given, bool):
         return Always() if given else NEVER

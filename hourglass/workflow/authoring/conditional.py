@@ -24,11 +24,13 @@ from hourglass.workflow.authoring.phase_graph import PhaseGraph
 from hourglass.workflow.authoring.phase_lists import list_names, with_dependencies
 from hourglass.workflow.authoring.triggers import to_condition
 from hourglass.workflow.conditions.trigger_conditions import (
+    Always,
     ChainEvent,
     Condition,
     DynamicCondition,
     ResultCompare,
     ResultDelivered,
+    TriggerError,
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import encode, has_event_filters, needs_code
@@ -136,6 +138,7 @@ class ConditionalPhases(PhaseGraph):
         timeout: Duration | None,
         options: WaitOptions,
         common: DecoratorKeywords,
+        is_branch: bool = False,
     ) -> Phase[Any]:
         awaited = set(phases_passed_to_found(when))
         sources = [phase for phase in self.phases if phase.index in awaited]
@@ -165,14 +168,16 @@ class ConditionalPhases(PhaseGraph):
         ]
         if options.watch is None and not base_phase.settings.after and any(map(needs_offchain_data, leaves)):
             named = []  # a derived dependency must not become the watched value
+        is_too_long = is_branch and self._rules is not Rules.AS_PUBLISHED and _is_too_long(condition)
         insisted = list_names(base_phase.settings.after) if self._rules >= Rules.CHECKED else ()
         return replace(
             with_dependencies(base_phase, [*sources, *named]),
             metadata=require_metadata_bytes(options.metadata, where),
             watch=options.watch,
-            trigger_condition=encode(condition),
+            trigger_condition=_encode(Always() if is_too_long else condition, where),
             when=in_code,
             _stated=Stated(written, written, insisted=insisted),
+            _is_corrected=is_too_long and self._rules is Rules.UNSTATED,
             _filter_doubts=tuple(
                 leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt
             ),
@@ -180,6 +185,22 @@ class ConditionalPhases(PhaseGraph):
             skip_if_unmet=options.skip_if_unmet or bool(sources),
             look_every_s=parse_check_interval(options.look_every, mode, base_phase.settings.timeout_s, where),
         )
+
+
+def _is_too_long(condition: Condition) -> bool:
+    """Return True for a condition on results that the state machine cannot store, for which `add_gates` provides."""
+    try:
+        encode(condition)
+    except TriggerError:
+        return all(isinstance(leaf, ResultCompare) for leaf in leaves_of(condition))
+    return False
+
+
+def _encode(condition: Condition, where: str) -> bytes:
+    try:
+        return encode(condition)
+    except TriggerError as error:
+        raise TriggerError(f"{where}: {error.detail}", error.rule) from None
 
 
 def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:

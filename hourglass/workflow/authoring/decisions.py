@@ -15,8 +15,10 @@ from hourglass.workflow.authoring.authored_phase import (
     call_when_function,
     checkable,
 )
-from hourglass.workflow.authoring.named_phases import split_named_phases
-from hourglass.workflow.authoring.phase_lists import Phases
+from hourglass.workflow.authoring.comparisons import with_unsigned_order
+from hourglass.workflow.authoring.phase_lists import Phases, list_names
+from hourglass.workflow.authoring.reachable_code import Reach
+from hourglass.workflow.authoring.triggers import to_condition
 from hourglass.workflow.conditions.trigger_conditions import Always, Comparison, Condition, ResultCompare
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
@@ -43,7 +45,12 @@ def build_test(branch: Phase[Any], function: When, earlier: Phases) -> Phase[boo
     """Return a phase that runs the author's function, which must return a bool."""
 
     async def test(ctx: Context) -> bool:
-        if isinstance(given := await call_when_function(function, ctx), bool):
+        given = await call_when_function(function, ctx)
+        if isinstance(given, Condition | Phase):  # as from `lambda ctx, price=price: price < 97`
+            condition = with_unsigned_order(to_condition(given), earlier)
+            if (holds := evaluate_from_results(condition, ctx.results.items())) is not None:
+                return holds
+        if isinstance(given, bool):
             return given
         raise HandlerError(
             Reason.HANDLER_WRONG_TYPE,
@@ -52,8 +59,15 @@ def build_test(branch: Phase[Any], function: When, earlier: Phases) -> Phase[boo
         )
 
     test.__wrapped__ = function  # type: ignore[attr-defined]  # Reviews and errors then show the author's code.
-    required, checked = (tuple(each.name for each in part) for part in split_named_phases(function, earlier))
-    return replace(_build_phase(branch, test), _stated=Stated(required=required, checked=checked))
+    required, checked = map(list_names, Reach.of(function).split_phases(earlier))
+    phase = _build_phase(branch, test)
+    # A fallback replaces the result of the branch, so it cannot stand in for the test.
+    on_failure = "continue" if branch.settings.on_failure == "continue" else "fail"
+    return replace(
+        phase,
+        settings=replace(phase.settings, on_failure=on_failure),
+        _stated=Stated(required=required, checked=checked, test=function),
+    )
 
 
 def returned_true(decision: Phase[bool]) -> Condition:

@@ -4,9 +4,9 @@ from dataclasses import replace
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
-from hourglass.workflow.authoring.named_phases import names_used_by
-from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases
-from hourglass.workflow.authoring.triggers import NonEmptyResult, chain_event
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
+from hourglass.workflow.authoring.reachable_code import Reach
+from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.trigger_conditions import ANY_TOPIC, ChainEvent
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
@@ -14,20 +14,27 @@ from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
 
 def with_earlier_events(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     """Mark a wait as seeing every event since the execution started, unless a wait before it may take the same one."""
-    is_computed = phase.when is not None and not isinstance(phase.when, FixedCondition | NonEmptyResult)
-    if phase.trigger_mode is TriggerMode.SOURCE or not (is_computed or awaited_events(phase)):
+    if phase.trigger_mode is TriggerMode.SOURCE or not awaited_events(phase):
         return phase
-    own = awaited_events(phase)
-    others = (event for other in list_ancestors(phase, earlier) for event in awaited_events(other))
-    if any(_may_match_the_same_log(event, other) for other in others for event in own):
+    if find_rival_wait(phase, earlier) is not None:
         return phase
     return replace(phase, metadata=phase.metadata + EARLIER_EVENTS_MARKER)
 
 
+def find_rival_wait(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
+    """Return a phase before this one, or a fallback of such a phase, that may wait for the same log."""
+    own = awaited_events(phase)
+    earlier = (each for other in list_ancestors(phase, phases) for each in with_fallbacks(other, phases))
+    for other in earlier:
+        if any(_may_match_the_same_log(event, rival) for rival in awaited_events(other) for event in own):
+            return other
+    return None
+
+
 def awaited_events(phase: Phase[Any]) -> list[ChainEvent | None]:
     """Return the events that a phase waits for. None stands for one that a function chooses."""
-    if chain_event.__name__ in names_used_by(phase.when):
-        return [None]
+    if phase.when is not None and not isinstance(phase.when, FixedCondition | NonEmptyResult):
+        return [None] if Reach.of(phase.when).may_await_event else []
     return [] if phase._stated.condition is None else list(chain_events(phase._stated.condition))
 
 

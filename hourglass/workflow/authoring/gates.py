@@ -11,16 +11,12 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring import published_gates
-from hourglass.workflow.authoring.authored_phase import Branch, Phase
-from hourglass.workflow.authoring.comparisons import is_uint256, with_unsigned_order
+from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
+from hourglass.workflow.authoring.comparisons import with_unsigned_order
 from hourglass.workflow.authoring.decisions import build_decision, returned_true
-from hourglass.workflow.authoring.named_phases import (
-    cannot_build_condition,
-    list_uses,
-    results_used_by,
-    split_named_phases,
-)
-from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_dependencies
+from hourglass.workflow.authoring.named_phases import results_used_by, split_named_phases
+from hourglass.workflow.authoring.phase_lists import Phases, list_names, resolve_phases, with_dependencies
+from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import (
     Requirement,
     Requirements,
@@ -36,6 +32,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
     DynamicCondition,
+    ResultCompare,
     TriggerError,
     leaves_of,
 )
@@ -57,10 +54,8 @@ def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[An
     if rules is Rules.AS_PUBLISHED or len(earlier) >= MAX_PHASES:
         return [published_gates.add_gates(phase, earlier)]
     is_guarded = phase._branch is not None or follows_guarded_phase(phase, earlier, rules)
-    stated = _with_stated_needs(phase, earlier, is_guarded)
-    is_rewritten = stated._stated.condition != phase._stated.condition or _has_unsigned_value(phase)
-    if rules is Rules.UNSTATED and _has_misread_function(phase):
-        stated = replace(stated, _is_corrected=True)
+    stated = _with_stated_needs(phase, earlier, is_guarded, rules)
+    is_rewritten = stated._stated.condition != phase._stated.condition or _has_new_spelling(phase)
     if not is_guarded and not is_rewritten:
         return [stated]
     if rules is not Rules.UNSTATED:
@@ -87,36 +82,34 @@ def follows_guarded_phase(phase: Phase[Any], phases: Phases, rules: Rules) -> bo
     return not is_exempt and any(other._branch for other in resolve_phases(phase._stated.after, phases))
 
 
-def _with_stated_needs(phase: Phase[Any], earlier: Phases, is_guarded: bool) -> Phase[Any]:
+def _with_stated_needs(phase: Phase[Any], earlier: Phases, is_guarded: bool, rules: Rules) -> Phase[Any]:
     stated = phase._stated
     if stated.condition is not None:
         stated = replace(stated, condition=with_unsigned_order(stated.condition, earlier))
     if isinstance(phase.when, NonEmptyResult):
         stated = replace(stated, required=tuple(each.name for each in earlier[phase.when.phase_index :][:1]))
     elif phase.when is not None and is_guarded:
-        required, checked = (
-            tuple(each.name for each in part) for part in split_named_phases(phase.when, earlier)
+        is_searched = rules >= Rules.CHECKED and not isinstance(phase.when, FixedCondition)
+        named = (
+            Reach.of(phase.when).split_phases(earlier)
+            if is_searched
+            else split_named_phases(phase.when, earlier)
         )
+        required, checked = map(list_names, named)
         stated = replace(stated, required=required, checked=checked)
     return replace(phase, _stated=stated)
 
 
-def _has_unsigned_value(phase: Phase[Any]) -> bool:
-    """Return True for a comparison with a value from 2**255 on, which release 0.9.0 refuses."""
-    return any(getattr(leaf, "is_unsigned", False) for leaf in leaves_of(phase._stated.written))
-
-
-def _has_misread_function(phase: Phase[Any]) -> bool:
-    """Return True if release 0.9.0 would refuse the bool that the condition's function returns, or misread a test."""
-    compared = (use.value for use in list_uses(phase.when) if use.is_bare_phase)
-    is_unsigned = any(isinstance(each, Phase) and is_uint256(each) for each in compared)
-    return is_unsigned or cannot_build_condition(phase.when)
+def _has_new_spelling(phase: Phase[Any]) -> bool:
+    """Return True for a comparison that release 0.9.0 refuses: with a value from 2**255 on, or `<` on a sized type."""
+    tests = (leaf for leaf in leaves_of(phase._stated.written) if isinstance(leaf, ResultCompare))
+    return any(test.is_unsigned or test.is_sized_operator for test in tests)
 
 
 def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:
     """Return True if the phase that release 0.9.0 compiles runs in the same executions as the right one."""
     *decisions, right = placed
-    if _has_unsigned_value(right) or bool(kept._branch) != bool(right._branch):
+    if _has_new_spelling(right) or bool(kept._branch) != bool(right._branch):
         return False
     # The stated condition has been rewritten, but release 0.9.0 evaluates the author's own.
     published = known_condition(replace(kept, _stated=replace(kept._stated, condition=kept._stated.written)))

@@ -1,29 +1,23 @@
-"""Finds the phases and conditions that an author's function names, from its bytecode.
+"""Finds the phases that an author's function names, from its bytecode.
 
 Only global and enclosing names count. A definition's hash depends on the outcome, so it must be the same with every
 version of Python.
 """
 
+import builtins
 import dis
 import inspect
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from decimal import Decimal
 from functools import lru_cache
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
-from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import Phase
-from hourglass.workflow.conditions.trigger_conditions import Condition
-from hourglass.workflow.encoding.calls import Contract
 
 READING_METHODS = ("result", "has_result")
-CONSTRUCTORS = frozenset(
-    name
-    for name, value in vars(triggers).items()
-    if isinstance(value, FunctionType) and value.__module__ == triggers.__name__
-)
+UNDEFINED = object()
+"""The value of a name that the module has not bound yet."""
 
 
 class Use(NamedTuple):
@@ -48,7 +42,7 @@ def list_uses(function: object) -> Iterator[Use]:
         return
     scopes = {"LOAD_GLOBAL": unwrapped.__globals__, "LOAD_DEREF": _list_enclosed(unwrapped)}
     for scope, name, method, attribute in _list_loads(unwrapped.__code__):
-        yield Use(scopes[scope].get(name), method, attribute)
+        yield Use(scopes[scope].get(name, getattr(builtins, name, UNDEFINED)), method, attribute)
 
 
 def list_variables(function: FunctionType) -> dict[str, object]:
@@ -96,28 +90,6 @@ def code_names(code: CodeType) -> set[str]:
     """Return the names used by a code object and its nested functions."""
     inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
     return set(code.co_names).union(*map(code_names, inner))
-
-
-def builds_condition(function: object) -> bool:
-    """Return True if a function names a condition or a constructor of one, or if its code is unknown."""
-    functions = with_helpers(function)
-    uses = [use for each in functions for use in list_uses(each)]
-    return not functions or any(
-        use.is_bare_phase
-        or isinstance(use.value, Condition)
-        or (isinstance(use.value, FunctionType) and use.value.__module__ == triggers.__name__)
-        or (inspect.ismodule(use.value) and use.attribute in CONSTRUCTORS)
-        for use in uses
-    )
-
-
-def cannot_build_condition(function: object) -> bool:
-    """Return True if a function names only results, constants and contracts, from which no condition can come."""
-    plain = Phase | Contract | int | str | bytes | Decimal | None
-    values = (use.value for use in list_uses(function))
-    return not builds_condition(function) and all(
-        each is Decimal or isinstance(each, plain) for each in values
-    )
 
 
 def with_helpers(function: object) -> list[FunctionType]:

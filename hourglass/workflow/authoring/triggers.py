@@ -13,7 +13,7 @@ import inspect
 import math
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from decimal import Decimal
 from typing import Any, overload
@@ -47,14 +47,15 @@ from hourglass.workflow.conditions.trigger_conditions import (
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Call, Contract
 from hourglass.workflow.encoding.topics import parse_bytes
-from hourglass.workflow.encoding.value_codecs import BOOL, ValueType
-from hourglass.workflow.handler.context import Context, PhaseReference, without_placeholder
+from hourglass.workflow.encoding.value_codecs import BOOL, INT, ValueType
+from hourglass.workflow.handler.context import Context, PhaseReference
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     Address,
     ChainId,
     PhaseIndex,
 )
+from hourglass.workflow.rules import Rules, current_rules
 from hourglass.workflow.streams.alarms import Found, empty_encoding, is_alarm
 from hourglass.workflow.streams.decimals import scale, unscale
 
@@ -84,10 +85,12 @@ class NonEmptyResult:
     """The `when` function behind `found` for a list, a string or bytes, which the state machine cannot compare."""
 
     phase_index: PhaseIndex
+    is_placeholder: Callable[[bytes], bool] = field(default=lambda _: False, compare=False, repr=False)
 
     def __call__(self, context: Context) -> Condition:
         """Return a condition that holds if the result is not empty. No empty result is a nonzero number."""
-        is_found = is_alarm(without_placeholder(context.results[self.phase_index]) or b"")
+        result = context.results[self.phase_index] or b""
+        is_found = is_alarm(result) and not self.is_placeholder(result)
         return Always() if is_found else ResultCompare(self.phase_index, Comparison.NOT_EQUAL, 0)
 
 
@@ -372,14 +375,15 @@ def found(phase: PhaseReference[Any] | int) -> Condition | NonEmptyResult:
     index = _phase_index(phase, "checked")
     if isinstance(phase, int) or phase.result_type.python_type is Found:
         return alarm_condition(index)
-    if number_range(phase.result_type) is not None:
+    is_number = number_range(phase.result_type) is not None and current_rules() >= Rules.CHECKED
+    if is_number or phase.result_type in (INT, BOOL):
         return NonZeroResult(index, Comparison.NOT_EQUAL, 0, workflow=phase.workflow)
     if empty_encoding(phase.result_type) is None:
         raise TriggerError(
             f"phase {phase.name!r} returns {phase.result_type.name}, which is never empty: return a list, or give a "
             "stream `until=True`."
         )
-    return NonEmptyResult(index)
+    return NonEmptyResult(index, phase._is_placeholder)
 
 
 def chain_event(
@@ -587,7 +591,8 @@ def compare_phase(phase: PhaseReference[Any], comparison: Comparison, value: int
             f"phase {phase.name!r} returns {declared_type(phase)}, but only an int or a Decimal can be compared: "
             f"{describe_function_remedy(phase.name)}."
         )
-    return _copy_as(ComparedPhase, _result_condition(phase, comparison, value))
+    test = replace(_result_condition(phase, comparison, value), is_sized_operator=phase.result_type != INT)
+    return _copy_as(ComparedPhase, test)
 
 
 def describe_function_remedy(name: str) -> str:
@@ -612,9 +617,7 @@ def number_range(kind: ValueType[Any]) -> tuple[int, int] | None:
 
 
 def _copy_as(kind: type[ResultCompare], test: ResultCompare) -> ResultCompare:
-    return kind(
-        test.phase_index, test.comparison, test.value, workflow=test.workflow, is_unsigned=test.is_unsigned
-    )
+    return kind(**{each.name: getattr(test, each.name) for each in fields(test)})
 
 
 # ── Argument conversion ─────────────────────────────────────────────────────────────────────────────────
@@ -634,7 +637,7 @@ def _result_condition(
         value = 0 if type(value) is int and not value else _scale_exactly(value, phase.name, phase.decimals)
     elif isinstance(value, Decimal):
         raise TriggerError(f"{value!r} needs the object of a phase with `decimals`: pass that, or an int.")
-    value = int(value) if isinstance(value, bool) else value
+    value = int(value) if isinstance(value, int) else value
     is_uint256 = isinstance(phase, PhaseReference) and phase.result_type.abi == "uint256"
     is_unsigned = is_uint256 and type(value) is int and MAX_VALUE < value <= UINT256_MAX
     return ResultCompare(

@@ -198,6 +198,8 @@ class ResultCompare:
     """The name of the phase's workflow, if the author passed a phase object. It is not stored."""
     is_unsigned: bool = field(default=False, kw_only=True, compare=False, repr=False)
     """True if a negative `value` stands for the uint256 with the same bits. It is not stored."""
+    is_sized_operator: bool = field(default=False, kw_only=True, compare=False, repr=False)
+    """True if the author wrote it with an operator, on a phase with a type such as `Uint64`. It is not stored."""
 
     def __post_init__(self) -> None:
         _require_int_in_range(self.phase_index, "a phase's index", 0, UINT32_MAX)
@@ -427,7 +429,7 @@ def _phase_topic(index: PhaseIndex) -> bytes:
 
 
 def _require_int_in_range(value: object, label: str, low: int, high: int, rule: str = "") -> None:
-    if type(value) is not int:
+    if not isinstance(value, int) or isinstance(value, bool):
         raise TriggerError(f"{label} must be a whole number, not {value!r}.", rule)
     if not low <= value <= high:
         raise TriggerError(f"{label} is {value}; it must be {low} to {high}.", rule)

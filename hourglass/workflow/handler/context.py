@@ -14,8 +14,6 @@ from hourglass.workflow.encoding.value_codecs import ValueType, decode_struct
 from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.handler.http_access import HttpAccess, HttpSession
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
-from hourglass.workflow.limits import SKIPPED_RESULT
-from hourglass.workflow.rules import Rules, current_rules
 from hourglass.workflow.starting_event import (
     EventPosition,
     StartingEvent,
@@ -65,6 +63,10 @@ class PhaseReference(Generic[T]):
     """The name of the workflow that contains the phase."""
     decimals: int | None = None
     """The number of decimals in the phase's values, or None if it states none."""
+
+    def _is_placeholder(self, result: bytes) -> bool:
+        """Return True if this certified result only says that the phase was skipped."""
+        return False
 
     def to_decimal(self, value: int) -> Decimal:
         """Convert one of the phase's certified integers to the unit that its handler returns.
@@ -254,7 +256,8 @@ class Context(HttpAccess):
             )
         if phase.index not in self.results:
             raise KeyError(f"phase {phase.name!r} is not in this phase's `after`")
-        return without_placeholder(self.results[phase.index])
+        result = self.results[phase.index]
+        return None if result is not None and phase._is_placeholder(result) else result
 
     def _upstream_result(self, phase: PhaseReference[T]) -> bytes | None:
         """Return the result of a phase in another workflow, provided that the result started this execution. Otherwise
@@ -295,11 +298,6 @@ class SpeculativeContext(Context):
     def _deny_read(self, name: str) -> None:
         self.denied_reads.append(ChainReadError(Reason.NOT_AHEAD, f"The handler reads `ctx.{name}`."))
         raise self.denied_reads[-1]
-
-
-def without_placeholder(result: bytes | None) -> bytes | None:
-    """Return a certified result, or None for the one that stands for a skipped observation."""
-    return None if result == SKIPPED_RESULT and current_rules() >= Rules.CHECKED else result
 
 
 def _is_same_phase(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool:

@@ -22,8 +22,10 @@ from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.authoring.triggers import all_of, any_of, at_time, chain_event
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.release import RELEASE_MARKER
 
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)
 TOKEN, BANK = Address(b"\x70" * 20), Address(b"\xba" * 20)
@@ -56,6 +58,7 @@ async def looks(
     lag: int = 0,
     confirmations: int = 0,
     searched: SearchCache | None = None,
+    metadata: bytes = b"",
 ) -> Any:
     """What an operator awaits by its endpoint's newest block: the event's value, None without one, or "no" if the
     condition does not hold."""
@@ -64,7 +67,7 @@ async def looks(
     view = samples.view(
         PhaseType.CONDITIONAL, started_block=BlockNumber(1), block=head.number, as_of=head.timestamp
     )
-    phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=encode(condition))
+    phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=encode(condition), metadata=metadata)
     judged = await evaluate_condition(
         Invocation(samples.request(), ChainSnapshot(view, samples.TABLE, phase), ME.operator),
         cast("Any", chain),
@@ -158,3 +161,17 @@ async def test_a_reorg_brings_another_event_and_confirmations_wait_for_it() -> N
         ledger.mine()
     assert await looks(MOVED, ledger) == 6
     assert await looks(MOVED, ledger, confirmations=3) == 6
+
+
+@pytest.mark.parametrize("release", [b"", RELEASE_MARKER + bytes(32)], ids=["local", "released"])
+@pytest.mark.parametrize(("marker", "awaited"), [(b"", 7), (EARLIER_EVENTS_MARKER, 8)])
+async def test_a_marked_wait_searches_from_the_start_of_its_execution(release, marker, awaited) -> None:
+    ledger = new_ledger()
+    moved(ledger, 7)
+    moved(ledger, 8)
+
+    class KnownStart(SearchCache):
+        async def find_execution_start(self, *_):
+            return ledger.head.number
+
+    assert await looks(MOVED, ledger, searched=KnownStart(), metadata=marker + release) == awaited

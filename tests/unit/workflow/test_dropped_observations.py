@@ -69,7 +69,11 @@ STAKES = st.lists(st.integers(1, 4) | st.integers(1, 10**24), min_size=1, max_si
 def reduce_in_worker(rule: Reducer[Any], kind: Any, observations: list[tuple[bytes, int]]) -> bytes:
     """Reduce the observations of a CONTINUOUS phase, where even a value of type bytes can be malformed."""
     phase = SimpleNamespace(
-        reducer=rule, phase_type=PhaseType.CONTINUOUS, value_type=value_type_of(kind, "it")
+        reducer=rule,
+        phase_type=PhaseType.CONTINUOUS,
+        value_type=value_type_of(kind, "it"),
+        _gate=None,
+        _is_placeholder=lambda _: False,
     )
     workflow: Any = SimpleNamespace(phases=[phase])
     return python_worker.reduce(workflow, {"phase": 0, "observations": observations})

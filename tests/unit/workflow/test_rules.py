@@ -198,4 +198,5 @@ def test_a_timers_call_lasts_as_in_0_8_0_but_stays_within_the_hour_in_which_it_c
     tmp_path, timeout_s, unstated_s, checked_s
 ):
     phase = replace(load_workflow(write(tmp_path, None)).compile().phases[0], timeout_s=timeout_s)
-    assert [default_result_age_s(phase, None, {b""}, rules) for rules in Rules] == [unstated_s, checked_s]
+    ages_s = [default_result_age_s(phase, None, {b""}, rules) for rules in Rules]
+    assert ages_s == [unstated_s, unstated_s, checked_s]

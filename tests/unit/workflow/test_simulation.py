@@ -87,7 +87,7 @@ async def test_a_transfer_that_returns_false_fails_only_in_code_with_rules(rules
     mocks = {TOKEN: {"transfer": lambda _, amount: amount % 2 == 0}, **MOCKS}
     chain = context_for(new_phase(deliver_to=FORWARDER), chain=mocks).chain
     assert await chain.simulate(VAULT.harvest(0)) == (0, False)
-    if rules is Rules.UNSTATED:
+    if rules < Rules.CHECKED:
         assert (await chain.omit_failing(TRANSFERS), await chain.simulate(TRANSFERS[1])) == (TRANSFERS, False)
         return
     assert await chain.omit_failing(TRANSFERS) == TRANSFERS[::2]

@@ -61,9 +61,9 @@ def drop_invalid_items(values: dict[Any, Any]) -> tuple[dict[str, int], list[str
             continue
         if id in ids:
             problems.append(f"Key {key!r} has the same ID as an earlier key.")
-        elif type(value) is not int:
+        elif not isinstance(value, int) or isinstance(value, bool):
             problems.append(f"The value of {key!r} is {type_name(value)}, not int.")
-        elif value not in INT64:
+        elif int(value) not in INT64:
             problems.append(f"The value of {key!r} is outside int64: use fewer decimals.")
         else:
             kept[key] = value

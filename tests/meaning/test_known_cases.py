@@ -1,0 +1,420 @@
+"""Workflows that once loaded and then did something else, on production nodes."""
+
+import asyncio
+from contextlib import suppress
+from decimal import Decimal
+
+import httpx
+import pytest
+from meaning import sources
+from meaning.comparison import following
+from support.waiting import on_virtual_time
+from unit.docs.test_documented_examples import GUIDES, blocks
+
+from agent.performers import python_worker
+from hourglass import (
+    Call,
+    Context,
+    Workflow,
+    chain_event,
+    contract,
+    delivered,
+    price_below,
+    stake_weighted_median,
+)
+from hourglass.errors import DefinitionError, HandlerError
+from hourglass.operations.review.offline import offline_findings
+from hourglass.testing.handlers import context_for
+from hourglass.testing.network import memory_network
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.limits import SKIPPED_RESULT
+from hourglass.workflow.rules import STATED_RULES, Rules
+
+FORWARDER = "0x" + "f0" * 20
+ORACLE = contract(
+    "0x" + "70" * 20,
+    abi="function request(uint256 id); event Asked(uint256 indexed id); event Answered(uint256 indexed id);",
+)
+ARMS = "high = when(n > 10); low = otherwise(high)"
+NESTED = f"{ARMS}; extreme = when(n > 20, after=[high]); moderate = otherwise(extreme)"
+HELPERS = """
+SEVERE, PAID = (3, 4), chain_event("0x" + "70" * 20, "Paid(uint256)")
+def is_above(ctx, phase, limit): return ctx.result(phase) > limit
+def doubled(ctx): return 2 * ctx.result(n)
+def is_small(): return result_below(n, 10**18)
+def paid(): return PAID
+"""
+CHAIN = "; ".join(
+    ["a0 = when(n < 10)", *(f"a{at} = otherwise(a{at - 1}, when=n < {10 * at + 10})" for at in range(1, 12))]
+)
+
+
+@pytest.fixture(params=STATED_RULES, ids=lambda rules: f"rules {rules:d}")
+def rules(request):
+    with following(request.param):
+        yield request.param
+
+
+@pytest.fixture
+def latest_rules():
+    with following(Rules.CHECKED):
+        yield
+
+
+def load(phases, kind="int"):
+    """Return a module whose phase `n` returns the payload. `phases` has the form `name = decorator(…); …`."""
+    value = {"Verdict": "Verdict(int(ctx.payload))"}.get(kind, "int(ctx.payload)")
+    source = HELPERS + "flow = Workflow('flow', operator_set=1, threshold='66.67%')\n"
+    source += f"@flow.immediate(timeout='1m')\nasync def n(ctx: Context) -> {kind}:\n    return {value}\n"
+    for phase in phases.split("; "):
+        name, decorator = phase.split(" = ", 1)
+        decorator = decorator.replace("join(", "immediate(timeout='1m', after=")
+        source += f"@flow.{decorator}\nasync def {name}(ctx: Context) -> int:\n    return 1\n"
+    return sources.load(source, 1)
+
+
+def list_findings(flow):
+    return {finding.rule for finding in offline_findings(flow, flow.compile(), ())}
+
+
+async def settle(network, execution):
+    """Let the execution end, and pass each deadline that it waits for."""
+    for _ in range(3):
+        with suppress(TimeoutError):
+            return await network.ended(execution, timeout_s=30)
+        network.ledger.advance(700)
+    return await network.ended(execution)
+
+
+CASES = {
+    "joins of nested branches": (
+        "int",
+        f"{NESTED}; inner = join([extreme, moderate]); outer = join([inner, low])",
+        {25: "high extreme inner outer", 15: "high moderate inner outer", 5: "low outer"},
+    ),
+    "a join of parallel steps": (
+        "int",
+        f"{ARMS}; left = join([high]); right = join([high]); last = join([left, right, low])",
+        {15: "high left right last", 5: "low last"},
+    ),
+    "a chain of twelve alternatives": ("int", CHAIN, {5: "a0", 75: "a7", 115: "a11", 120: ""}),
+    "a phase after nine independent branches": (
+        "int",
+        "; ".join(f"b{at} = when(n > {at})" for at in range(9))
+        + f"; every = join([{', '.join(f'b{at}' for at in range(9))}])",
+        {2: "b0 b1", 9: "b0 b1 b2 b3 b4 b5 b6 b7 b8 every"},
+    ),
+    "a condition that is too long to store": (
+        "int",
+        f"hit = when(any_of({', '.join(f'result_equals(n, {3 * at})' for at in range(8))})); miss = otherwise(hit)",
+        {0: "hit", 21: "hit", 20: "miss"},
+    ),
+    "a uint256 below a constant": (
+        "Uint256",
+        "liquidate = when(result_below(n, 10**18)); healthy = when(n >= 10**18)",
+        {5: "liquidate", 2 * 10**18: "healthy", 2**256 - 1: "healthy"},
+    ),
+    "a uint256 beside 2**255": (
+        "Uint256",
+        "upper = when(n >= 2**255); lower = otherwise(upper)",
+        {2**255 - 1: "lower", 2**255: "upper"},
+    ),
+    "a function that returns a bool": (
+        "Verdict",
+        "act = when(lambda ctx: ctx.result(n).confidence >= 80); rest = otherwise(act)",
+        {90: "act", 5: "rest"},
+    ),
+    "such a function with a timeout": (
+        "Verdict",
+        "act = when(lambda ctx: ctx.result(n).confidence >= 80, timeout='5m')",
+        {90: "act", 5: ""},
+    ),
+    "a function with a constant of another type": (
+        "int",
+        "act = when(lambda ctx: ctx.result(n) in SEVERE, timeout='5m')",
+        {3: "act", 5: ""},
+    ),
+    "a function that calls a helper": (
+        "int",
+        "act = when(lambda ctx: is_above(ctx, n, 80), timeout='5m')",
+        {90: "act", 5: ""},
+    ),
+    "a helper that names the phase": (
+        "int",
+        "act = when(lambda ctx: doubled(ctx) > 80)",
+        {41: "act", 40: ""},
+    ),
+    "a uint256 that a helper compares": (
+        "Uint256",
+        "act = when(lambda ctx: is_small(), after=[n], timeout='5m')",
+        {5: "act", 2**256 - 1: ""},
+    ),
+    "a function that raises in a branch that may fail": (
+        "int",
+        "act = when(lambda ctx: 1 // ctx.result(n) > 0, on_failure='continue'); "
+        "last = immediate(after=[act], run_if_skipped=True, timeout='1m')",
+        {1: "act last", 0: "last"},
+    ),
+}
+
+
+@pytest.mark.parametrize(("kind", "phases", "expected"), CASES.values(), ids=CASES)
+@on_virtual_time
+async def test_operators_run_the_phases_that_python_would(rules, kind, phases, expected):
+    flow = load(phases, kind).flow
+    written = [phase for phase in flow.phases[1:] if not phase.name.endswith("_condition")]
+    async with memory_network(flow, weights=(1,)) as network:
+        for number, names in expected.items():
+            execution = await network.execute(b"%d" % number)
+            assert (await settle(network, execution)).status is ExecutionStatus.COMPLETED
+            ran = [each.name for each in written if network.status(execution, each.index).name == "COMPLETED"]
+            assert ran == names.split()
+
+
+def test_a_comparison_of_two_results_is_refused_with_the_spelling_that_works(rules):
+    with pytest.raises(DefinitionError, match=r"when\(lambda ctx: ctx.result\(n\) >= ctx.result\(limit\)\)"):
+        load("limit = join([]); act = when(n >= limit)")
+
+
+def test_a_phase_that_can_never_run_is_an_error(rules):
+    phases = "small = conditional(when=n < 5, timeout=60); never = conditional(when=n > 10, after=[small], timeout=60)"
+    if rules is Rules.UNSTATED:
+        assert "never_runs" in list_findings(load(phases).flow)
+    else:
+        with pytest.raises(DefinitionError, match="'never' could never run"):
+            load(phases).flow.compile()
+
+
+async def test_a_scaled_result_is_not_compared_with_a_decimal(rules):
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.immediate(timeout="1m", decimals=2)
+    async def price(ctx: Context) -> Decimal:
+        return Decimal("0.90")
+
+    @flow.immediate(after=[price], timeout="1m")
+    async def depegged(ctx: Context) -> bool:
+        return ctx.result(price) < Decimal("0.97")
+
+    assert "units" in list_findings(flow)
+    context = context_for(depegged, results={price: 90})
+    if rules is Rules.UNSTATED:
+        assert await depegged.handler(context) is False  # A published handler keeps its result.
+    else:
+        with pytest.raises((HandlerError, TypeError), match=r"price.to_decimal"):
+            await depegged.handler(context)
+
+
+def build_sale():
+    flow = Workflow("flow", operator_set=1, threshold="66.67%", hosts=["api.example"])
+
+    @flow.immediate(timeout="1m")
+    async def balance(ctx: Context) -> int:
+        return int(ctx.payload)
+
+    @flow.when(balance >= 1_000)
+    async def amount(ctx: Context) -> int:
+        return ctx.result(balance)
+
+    @flow.coordination(after=[amount], timeout="1m", reduce=stake_weighted_median, tolerance="1%")
+    async def quote(ctx: Context) -> int:
+        response = await ctx.http.get("https://api.example/quote", params={"sell": ctx.result(amount)})
+        return int(response.json())
+
+    @flow.immediate(after=[quote], timeout="1m")
+    async def sell(ctx: Context) -> int:
+        return ctx.result(quote)
+
+    return flow
+
+
+@pytest.mark.parametrize(("balance", "sold"), [(5_000, True), (0, False)])
+@on_virtual_time
+async def test_an_observation_is_skipped_with_its_branch(latest_rules, balance, sold):
+    flow, requests = build_sale(), []
+
+    def answer(request):
+        requests.append(request)
+        return httpx.Response(200, json=7)
+
+    async with memory_network(flow, http=answer) as network:
+        execution = await network.execute(b"%d" % balance)
+        assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
+        assert network.status(execution, 3) is (PhaseStatus.COMPLETED if sold else PhaseStatus.SKIPPED)
+    assert bool(requests) == sold
+
+
+def build_request():
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.immediate(timeout="1m", deliver_to=FORWARDER, calls_expire="never")
+    async def ask(ctx: Context) -> Call:
+        return ORACLE.request(7)
+
+    @flow.when(delivered(ask), timeout="5m")
+    async def asked(ctx: Context) -> int:
+        return 1
+
+    @flow.when(chain_event(ORACLE, ORACLE.Answered(id=7)), after=[asked], timeout="10m")
+    async def answer(ctx: Context) -> int:
+        return int(ctx.awaited.args(ORACLE.Answered).id)
+
+    @flow.when(chain_event(ORACLE, ORACLE.Answered(id=7)), after=[answer], timeout="10m")
+    async def second_answer(ctx: Context) -> int:
+        return 1
+
+    return flow
+
+
+@pytest.mark.parametrize(
+    ("build", "rule"), [(build_sale, "observes_after_skip"), (build_request, "misses_early_event")]
+)
+def test_a_project_without_rules_is_warned_of_what_it_lacks(build, rule):
+    with following(Rules.UNSTATED):
+        assert rule in list_findings(build())
+
+
+@on_virtual_time
+async def test_a_wait_sees_an_answer_that_came_before_it_began_and_a_second_wait_needs_another(latest_rules):
+    flow = build_request()
+    *_, answer, second_answer = flow.phases
+    consumers = {FORWARDER: lambda _: network.log(ORACLE, ORACLE.Answered, 7)}
+    async with memory_network(flow, consumers=consumers) as network:
+        execution = await network.execute()
+        assert await network.completed(execution, answer) == 7
+        await settle(network, execution)
+        assert network.status(execution, second_answer.index) is PhaseStatus.SKIPPED
+
+
+@pytest.mark.parametrize("by_event", [False, True], ids=["by a call", "by an event"])
+@on_virtual_time
+async def test_a_wait_ignores_an_event_from_before_its_execution(latest_rules, by_event):
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.when(chain_event(ORACLE, ORACLE.Answered), timeout="10m")
+    async def answer(ctx: Context) -> int:
+        return int(ctx.awaited.args(ORACLE.Answered).id)
+
+    async with memory_network(flow) as network:
+        network.log(ORACLE, ORACLE.Answered, 1)
+        network.ledger.advance(12)
+        execution = await (network.execute_on(ORACLE, ORACLE.Asked, 2) if by_event else network.execute())
+        network.log(ORACLE, ORACLE.Answered, 2)
+        assert await network.result(execution, answer) == 2
+
+
+@pytest.mark.parametrize(
+    ("approved_after_s", "called"), [(0, "release"), (1_800, "release"), (None, "reject")], ids=str
+)
+@on_virtual_time
+async def test_the_guide_acts_on_an_approval_or_else_after_an_hour(latest_rules, approved_after_s, called):
+    text = "\n".join(block.text for block in blocks(GUIDES / "conditions.md", "python"))
+    text = text.replace('"Cover",', f'"0x{"11" * 20}",').replace(
+        'calls_expire="never"', f'calls_expire="never", deliver_to="{FORWARDER}"'
+    )
+    guide, state, calls = sources.load(text, 1), {"approved": approved_after_s == 0}, []
+    chain = {guide.cover: {guide.cover.isApproved: lambda _: state["approved"]}}
+    async with memory_network(guide.reviews, chain=chain, consumers={FORWARDER: calls.append}) as network:
+        execution = await network.execute_on(guide.cover, guide.cover.ClaimOpened, 7)
+        if approved_after_s != 0:
+            await asyncio.sleep(60)
+            network.ledger.advance(1_800)
+            await asyncio.sleep(60)
+            assert network.status(execution, guide.approved.index) is PhaseStatus.ACTIVE
+            state["approved"] = approved_after_s is not None
+            network.ledger.advance(12 if state["approved"] else 1_801)
+        await network.ended(execution)
+        await network.delivered(execution, guide.release if called == "release" else guide.expire)
+    assert [each.value for each in calls] == [getattr(guide.cover, called)(7)]
+
+
+@pytest.mark.parametrize(
+    ("first", "sees_earlier"),
+    [
+        ("first = when(PAID, timeout=60)", False),
+        ("first = when(lambda ctx: all_of(PAID, at_time(5)), timeout=60)", False),
+        ("first = when(lambda ctx: paid(), timeout=60)", False),
+        ("first = when(lambda ctx: any_of(at_time(5), defined_later()), timeout=60)", False),
+        (
+            "spare = conditional(when=PAID, timeout=60); first = immediate(on_failure=spare, timeout=60)",
+            False,
+        ),
+        ("first = when(lambda ctx: at_time(int(ctx.payload)), timeout=60)", True),
+    ],
+)
+def test_a_wait_sees_earlier_events_unless_one_could_end_two_waits(latest_rules, first, sees_earlier):
+    flow = load(f"{first}; last = when(PAID, after=[first], timeout=60)").flow
+    assert flow.compile().phases[-1].metadata.endswith(EARLIER_EVENTS_MARKER) == sees_earlier
+
+
+@pytest.mark.parametrize(
+    ("phases", "remedy"),
+    [
+        (
+            "first = immediate(on_failure='spare', timeout=60); last = when(PAID, after=[first], timeout=60); "
+            "spare = conditional(when=PAID, timeout=60)",
+            "define 'spare' before it",
+        ),
+        ("due = when(lambda ctx: ctx.chain.time > 5, timeout='1h')", "at_time"),
+    ],
+)
+def test_a_wait_that_would_not_wait_as_written_is_refused(latest_rules, phases, remedy):
+    with pytest.raises(DefinitionError, match=remedy):
+        load(phases).flow.compile()
+
+
+def test_a_helper_that_is_defined_after_its_branch_is_refused(latest_rules):
+    module = load("act = when(lambda ctx: late(ctx) > 5)")
+    exec("def late(ctx): return ctx.result(n)", vars(module))
+    with pytest.raises(DefinitionError, match="move that helper above"):
+        module.flow.compile()
+
+
+def test_a_right_function_without_rules_needs_no_upgraded_agent():
+    with following(Rules.UNSTATED):
+        module = load(
+            "a = when(lambda ctx: late(), timeout=60); b = when(lambda ctx, c=n > 3: c, timeout=60)"
+        )
+        exec("def late(): return at_time(5)", vars(module))
+        assert not module.flow._is_corrected
+
+
+@pytest.mark.parametrize(
+    ("skipping", "observing", "is_skipped"), [(33, 35, None), (35, 33, None), (67, 33, True), (33, 67, False)]
+)
+def test_only_a_quorum_decides_whether_an_observation_was_skipped(
+    latest_rules, skipping, observing, is_skipped
+):
+    flow, value = build_sale(), (7).to_bytes(32)
+    request = {"phase": 2, "observations": [(SKIPPED_RESULT, skipping), (value, observing)], "quorum": 67}
+    if is_skipped is None:
+        with pytest.raises(HandlerError, match="neither side is a quorum"):
+            python_worker.reduce(flow, request)
+    else:
+        assert python_worker.reduce(flow, request) == (SKIPPED_RESULT if is_skipped else value)
+
+
+@on_virtual_time
+async def test_a_scaled_result_serves_as_a_threshold_and_as_a_watched_value(latest_rules):
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.immediate(timeout="1m", decimals=2)
+    async def price(ctx: Context) -> Decimal:
+        return Decimal("0.90")
+
+    async def watch(ctx: Context) -> int:
+        return ctx.result(price) - 20
+
+    @flow.conditional(
+        after=[price], when=lambda ctx: price_below(ctx.result(price) - 10), watch=watch, timeout=60
+    )
+    async def echo(ctx: Context) -> bytes:
+        return SKIPPED_RESULT
+
+    @flow.immediate(after=[echo], timeout=60)
+    async def last(ctx: Context) -> bool:
+        return ctx.has_result(echo)  # Only a skipped observation's bytes stand for no result.
+
+    async with memory_network(flow, weights=(1,)) as network:
+        assert await network.result(await network.execute(), last)

@@ -1,0 +1,70 @@
+"""Generated workflows compile as they did in release 0.9.0, unless the build says that it corrects them."""
+
+import json
+
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+from meaning import sources
+from meaning.comparison import build, following
+from meaning.execution import OPERATOR_SET
+from meaning.generators import any_workflows, ordinary_workflows
+from support.effort import EFFORT, share
+from support.released_code import RELEASES, run_released, unpack_release
+
+from hourglass.certificate.digests import definition_hash
+from hourglass.errors import DefinitionError
+from hourglass.workflow.rules import Rules
+
+VERSION_0_9 = next(commit for commit in RELEASES if commit.startswith("e86bcb3c"))
+PROGRAM = """
+import dataclasses, decimal, json, pathlib, sys
+from hourglass.certificate.digests import definition_hash
+from hourglass.errors import DefinitionError
+
+Verdict = dataclasses.make_dataclass("Verdict", [("confidence", int)], frozen=True)
+hashes = []
+for source in json.loads(pathlib.Path(sys.argv[1]).read_text()):
+    names = {name: getattr(hourglass, name) for name in hourglass.__all__} | {"__name__": "generated"}
+    names.update(Decimal=decimal.Decimal, Verdict=Verdict, OPERATOR_SET=int(sys.argv[2]))
+    names["first"] = hourglass.reducer("first")(lambda results: 1)
+    try:
+        exec(source, names)
+        hashes.append(definition_hash(names["flow"].compile()).hex())
+    except DefinitionError:
+        hashes.append(None)
+print(json.dumps(hashes))
+"""
+
+
+def compile_today(source, rules):
+    """Return the definition's hash, or None for a refusal, and whether the build is marked as a correction."""
+    with following(rules):
+        try:
+            module, definition = build(source)
+        except DefinitionError:
+            return None, False
+        return definition_hash(definition).hex(), module.flow._is_corrected
+
+
+@pytest.mark.processes
+@pytest.mark.gate
+@pytest.mark.timeout(300 + 3_600 * EFFORT)
+def test_a_definition_of_0_9_0_changes_only_in_a_corrected_build(tmp_path):
+    written = []
+
+    @settings(max_examples=share(5_000), deadline=None, suppress_health_check=list(HealthCheck))
+    @given(st.one_of(any_workflows(), ordinary_workflows().map(lambda drawn: drawn[0])))
+    def collect(steps):
+        written.append(sources.write(steps))
+
+    collect()
+    (listed := tmp_path / "sources.json").write_text(json.dumps(written))
+    code = unpack_release(VERSION_0_9, tmp_path)
+    released = json.loads(run_released(code, PROGRAM, listed, str(OPERATOR_SET.number)))
+    assert sum(map(bool, released)) > len(written) // 4
+    for source, earlier in zip(written, released, strict=True):
+        if earlier is not None:
+            assert compile_today(source, Rules.AS_PUBLISHED)[0] == earlier, source
+        rebuilt, is_corrected = compile_today(source, Rules.UNSTATED)
+        assert is_corrected or rebuilt == earlier, source
