@@ -1,0 +1,40 @@
+"""A join that release 0.9.0 runs after only one of its arms."""
+
+from hourglass import Context, Workflow
+
+flow = Workflow("lost_arm", operator_set=1, threshold="66.67%")
+
+
+@flow.immediate(timeout="5m")
+async def value(ctx: Context) -> int:
+    return int(ctx.payload)
+
+
+@flow.when(value > 10)
+async def high(ctx: Context) -> int:
+    return 1
+
+
+@flow.otherwise(high)
+async def low(ctx: Context) -> int:
+    return 1
+
+
+@flow.when(value > 100, after=[high])
+async def huge(ctx: Context) -> int:
+    return 1
+
+
+@flow.otherwise(huge)
+async def large(ctx: Context) -> int:
+    return 1
+
+
+@flow.immediate(after=[huge, large], timeout="5m")
+async def inner(ctx: Context) -> int:
+    return 1
+
+
+@flow.immediate(after=[high, inner, low], timeout="5m")
+async def join(ctx: Context) -> int:
+    return 1
