@@ -1106,6 +1106,12 @@ class Reason(Enum):
         "The service is not published, was closed, or its schedules are paused or have ended.",
         "Run `hourglass release publish` in the project, or `hourglass schedule resume` for a paused schedule.",
     )
+    RELEASE_FAULTY = (
+        "release_faulty", Fault.AUTHOR,
+        "A phase of the published version does not run as its source says.",
+        "The release's compiler lost a join, compared a Uint256 as signed, or rejected a condition's bool.",
+        "Run `hourglass release publish` with this version of Hourglass, once a quorum of operators has upgraded.",
+    )
     HEALTH_UNKNOWN = (
         "health_unknown", Fault.USER,
         "A part of this service's state could not be read.",

@@ -592,14 +592,18 @@ class Client(ReleaseMethods, ServiceMethods):
                 print(health.problems[0].detail)
             ```
         """
+        from hourglass.operations.project.forwarder_checks import list_token_calls
         from hourglass.operations.project.outlines import count_triggers
+        from hourglass.operations.project.suspects import list_suspects
         from hourglass.operations.services.monitor import ServiceMonitor, declare_service
 
         address = Address.parse(creator) if creator else self._connection.required_sender.account.address
         if isinstance(workflow, str):
             service = DeclaredService(workflow, triggers=1)
         else:
-            service = declare_service(workflow.compile(), count_triggers(workflow))
+            service = declare_service(workflow.compile(), count_triggers(workflow))._replace(
+                suspects=list_suspects(workflow), token_calls=list_token_calls(workflow, None)
+            )
         network = self._settings.model_copy(update={"aggregators": tuple(self._sources.aggregators)})
         async with AsyncExitStack() as stack:
             (health,) = await ServiceMonitor(

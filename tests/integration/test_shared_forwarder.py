@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,6 +27,7 @@ from hourglass.cli.workflow.review import review_workflow
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.gas_needs import explain_action_gas
 from hourglass.operations.payer import Payer
+from hourglass.operations.services.monitor import ServiceMonitor, list_declared_services
 from hourglass.project.contract_addresses import read_addresses, write_addresses
 from hourglass.testing.story import calldata
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
@@ -201,3 +203,12 @@ async def test_a_forwarder_of_0_9_0_stays_valid_and_gets_a_warning_only_for_toke
     assert not await is_warned("e86bcb3c")
     edit(service, "hourglass.yaml", "    calls:\n", f"    calls:\n      - $Cover.{listed[2]}\n")
     assert (await is_warned("e86bcb3c"), await is_warned(None)) == (True, False)
+
+    for release in ("e86bcb3c", None):
+        await is_warned(release)
+        await service.command("workflow register workflow.py")
+        async with AsyncExitStack() as stack:
+            declared = list_declared_services(service.folder, network)
+            (health,) = await ServiceMonitor(stack, network, declared, service.world.admin.address).read()
+        assert sum(listed[2] in note for note in health.notes) == (release is not None)
+        assert [each for each in health.problems if listed[2] in each.detail] == []

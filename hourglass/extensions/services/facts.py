@@ -14,6 +14,8 @@ from hourglass.records.story import Gate
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.review.published_faults import ReleaseFault
+from hourglass.workflow.review.suspected_faults import Suspect
 
 EVENT_NOTICE_S = 86_400
 """The time for which an event whose execution or delivery failed makes its service unhealthy."""
@@ -29,6 +31,10 @@ class DeclaredService(NamedTuple):
     """The phase's name and the chain ID of each consumer and feed. None means any phase, and the source chain."""
     contracts: frozenset[tuple[int, Address]] = frozenset()
     """The chain ID and address of the project's contracts, which may be feeds that their readers update."""
+    suspects: tuple[Suspect, ...] = ()
+    """The faults that a build of its source by release 0.9.0 or earlier has."""
+    token_calls: frozenset[tuple[str, int | None, str]] = frozenset()
+    """The phase's name, the chain ID and the signature of each token function that a forwarder lists."""
 
 
 class Obstacle(NamedTuple):
@@ -153,6 +159,8 @@ class Receiver:
     retirement: Retirement | None = None
     earlier_build: str = ""
     """The contract's name, if it is a forwarder of release 0.8.0."""
+    ignores_false: bool = False
+    """True for a forwarder of release 0.9.0 or earlier, which counts a token call that returns false as made."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,7 +194,11 @@ class ServiceFacts:
     declared_triggers: int = 0
     missing_receivers: tuple[str, ...] = ()
     """A phrase for each consumer or feed that the project declares, and the latest version lacks."""
+    token_calls: frozenset[tuple[str, int | None, str]] = frozenset()
+    """As in `DeclaredService`."""
     latest: RegisteredWorkflow | None = None
+    faults: tuple[ReleaseFault, ...] = ()
+    """The phases of the latest version that do not run as their source says."""
     searched_since: int | None = None
     cut_at: int | None = None
     """The earliest time that was searched, if a search stopped at the budget for narrow ranges."""

@@ -79,7 +79,12 @@ class ServiceReader:
         return judge_service(survey.facts), activity
 
     async def _survey(self, creator: Address, service: DeclaredService) -> "_Survey":
-        facts = ServiceFacts(name=service.name, creator=creator, declared_triggers=service.triggers)
+        facts = ServiceFacts(
+            name=service.name,
+            creator=creator,
+            declared_triggers=service.triggers,
+            token_calls=service.token_calls,
+        )
         survey = _Survey(self.sources, self._logs, self._runs, creator, service, facts)
         with survey.noting_failure("The chain"), one_reading():
             await survey.run()
@@ -134,6 +139,9 @@ class _Survey:
         self.facts = replace(self.facts, now=(await chain.head()).timestamp, latest=latest)
         if latest is None:
             return
+        if sources.find_faults is not None:
+            faults = await sources.find_faults(latest, self.service.suspects)
+            self.facts = replace(self.facts, faults=tuple(faults))
         if sources.schedules is None and self.facts.declared_triggers:
             self._note("The network file has no `chain.schedules`, so the schedules could not be read.")
         if sources.deliveries is None:

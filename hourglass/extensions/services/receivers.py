@@ -24,7 +24,8 @@ from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
 from hourglass.extensions.delivery.contracts.forwarder import (
     STREAM_FORWARDER,
-    name_earlier_forwarder,
+    ignores_false,
+    name_earlier_build,
 )
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.reimbursement import RAISE_MAX_GAS, Offer, Reimbursements
@@ -96,8 +97,13 @@ class ReceiverReader(ConsumerReader):
             receiver = await self._add_sending(receiver)
         policy = await self.window.view("GuardedFixedCall", receiver.address, "policy")
         retirement = policy and await find_retirement(self.window, policy, self.latest.definition_hash)
-        earlier_build = await name_earlier_forwarder(self.window.chain, receiver.address, self.window.head)
-        return replace(receiver, retirement=retirement, earlier_build=earlier_build)
+        code = await self.window.chain.code_at(receiver.address, self.window.head)
+        return replace(
+            receiver,
+            retirement=retirement,
+            earlier_build=name_earlier_build(code),
+            ignores_false=ignores_false(code),
+        )
 
     async def _as_pulled_feed(self, address: Address) -> Receiver | None:
         window, definition = self.window, self.latest.definition

@@ -19,6 +19,8 @@ from hourglass.extensions.services.recent_logs import RecentLogs
 from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId
+from hourglass.workflow.review.published_faults import ReleaseFault
+from hourglass.workflow.review.suspected_faults import Suspect
 from hourglass.workflow.schedules.terms import DAY_S
 
 
@@ -47,6 +49,10 @@ class ServiceSources:
     reports: Reports | None = None
     destinations: Mapping[ChainId, Destination] = field(default_factory=dict)
     read_presence: Callable[[RegisteredWorkflow], Awaitable[OperatorPresence]] | None = None
+    find_faults: (
+        Callable[[RegisteredWorkflow, Sequence[Suspect]], Awaitable[Sequence[ReleaseFault]]] | None
+    ) = None
+    """An aggregator has none, because anybody can register a definition whose analysis takes seconds."""
 
 
 @dataclass(frozen=True, slots=True)

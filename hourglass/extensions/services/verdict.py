@@ -37,6 +37,7 @@ from hourglass.extensions.services.rules.phases import (
     only_payload,
     report_open_phases,
 )
+from hourglass.extensions.services.rules.releases import judge_release
 from hourglass.extensions.services.rules.starts import (
     judge_funds,
     judge_long_events,
@@ -61,7 +62,9 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     is_watching = is_checking or (not current_reports(facts) and any(map(has_open_stream, facts.runs)))
     start_state = AT_RISK if is_watching else UNHEALTHY
     outlook = dict.fromkeys(each for receiver in facts.receivers for each in judge_outlook(facts, receiver))
-    outlook |= dict.fromkeys((*judge_shared_budget(facts), *judge_coverage(facts), *rejected))
+    outlook |= dict.fromkeys(
+        (*judge_shared_budget(facts), *judge_coverage(facts), *rejected, *judge_release(facts))
+    )
     problems = [
         *judge_triggers(facts, start_state),
         *(problem for receiver in facts.receivers for problem in judge_receiver(facts, receiver)),

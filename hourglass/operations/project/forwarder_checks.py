@@ -8,7 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.errors import ConfigError
-from hourglass.operations.project.allowed_calls import CALLS_KEY, EXAMPLE, parse_allowed_calls
+from hourglass.operations.project.allowed_calls import (
+    CALLS_KEY,
+    EXAMPLE,
+    listed_functions,
+    parse_allowed_calls,
+)
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.policies import MACHINE_VIEWS
 from hourglass.operations.project.settings import (
@@ -31,6 +36,7 @@ from hourglass.project.contract_addresses import (
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
+from hourglass.workflow.encoding.token_calls import TOKEN_CALLS
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.review.code_review.returned_calls import ReturnedCall, find_returned_calls
 from hourglass.workflow.streams.actions import ACTION, CALL, CALLS
@@ -123,6 +129,24 @@ def _find_missing_entries(
 def returned_calls(phase: Phase[Any]) -> Iterable[ReturnedCall]:
     """Return the calls that a phase's handler returns, as far as its source names them."""
     return find_returned_calls(phase.handler, lambda file: "".join(linecache.getlines(file)))
+
+
+def list_token_calls(
+    workflow: Workflow, project: tuple[Path, ProjectConfig] | None
+) -> frozenset[tuple[str, int | None, str]]:
+    """Return the phase's name, the chain ID and the signature of each token function that a forwarder lists."""
+    calls = set[tuple[str, int | None, str]]()
+    for phase in filter(returns_calls, workflow.phases):
+        for consumer in consumers_of(phase):
+            specs = entries_for(consumer, *project).values() if project else ()
+            lists = [spec[CALLS_KEY] for spec in specs if isinstance(spec, dict) and is_forwarder(spec)]
+            signatures = {function.signature for listed in lists for function in listed_functions(listed)}
+            # Outside a project's list, only the handler's source names the calls.
+            for call in () if lists else returned_calls(phase):
+                signatures.update(function.signature for function in call.functions)
+            tokens = signatures.intersection(TOKEN_CALLS)
+            calls.update((phase.name, consumer.chain_id, signature) for signature in tokens)
+    return frozenset(calls)
 
 
 def _entry_of(call: ReturnedCall, known: Mapping[str, set[Address]]) -> str:

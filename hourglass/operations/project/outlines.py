@@ -6,8 +6,14 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from hourglass.operations.project.forwarder_checks import find_call_problems, returned_calls, returns_calls
+from hourglass.operations.project.forwarder_checks import (
+    find_call_problems,
+    list_token_calls,
+    returned_calls,
+    returns_calls,
+)
 from hourglass.operations.project.settings import ProjectConfig, load_project, resolve_spec
+from hourglass.operations.project.suspects import list_suspects
 from hourglass.project.contract_addresses import (
     LOCAL_CHAIN,
     PROJECT,
@@ -19,6 +25,7 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.review.suspected_faults import Suspect
 from hourglass.workflow.rules import Rules
 
 WORKFLOW_FILE = re.compile(r"[^:]+\.py(:\w+)?")
@@ -41,6 +48,10 @@ class Outline:
     """Each phase's `calls_expire`, in seconds."""
     returned_signatures: frozenset[str] = frozenset()
     rules: Rules = Rules.UNSTATED
+    suspects: tuple[Suspect, ...] = ()
+    """The faults that a build of its source by release 0.9.0 or earlier has."""
+    token_calls: frozenset[tuple[str, int | None, str]] = frozenset()
+    """The phase's name, the chain ID and the signature of each token function that a forwarder lists."""
 
     @classmethod
     def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
@@ -69,6 +80,8 @@ class Outline:
             lifetimes,
             returned,
             workflow._rules,
+            list_suspects(workflow),
+            list_token_calls(workflow, (folder, project)),
         )
 
 

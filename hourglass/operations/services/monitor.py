@@ -40,6 +40,7 @@ from hourglass.operations.releases.readiness import (
     read_agent_notes,
     read_quorums,
 )
+from hourglass.operations.services.release_faults import FaultFinder, download_bundle
 from hourglass.operations.services.schedule_listing import ScheduleListing
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.records.progress import Progress, parse_progress
@@ -81,7 +82,14 @@ def list_declared_services(folder: Path, network: NetworkConfig) -> list[Declare
             for chain_id in feed.chains or every_chain
             if chain_id in every_chain
         }
-        services.append(service._replace(receivers=service.receivers | slots, contracts=contracts))
+        services.append(
+            service._replace(
+                receivers=service.receivers | slots,
+                contracts=contracts,
+                suspects=outline.suspects,
+                token_calls=outline.token_calls,
+            )
+        )
     return services
 
 
@@ -178,6 +186,7 @@ async def open_service_reader(chain: EvmChain, network: NetworkConfig) -> AsyncI
             reports=await open_reports(chain, network.chain),
             destinations=destinations,
             read_presence=partial(_read_presence, chain, network),
+            find_faults=FaultFinder(partial(download_bundle, network)).find,
         )
         yield ServiceReader(sources)
 

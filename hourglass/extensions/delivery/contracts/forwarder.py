@@ -59,7 +59,11 @@ async def read_forwarder(chain: Chain, forwarder: Address, payload_hash: bytes |
 
 async def name_earlier_forwarder(chain: Chain, address: Address, block: Block) -> str:
     """Return the contract's name if it is a forwarder of release 0.8.0, and otherwise "". Raises ChainError."""
-    code = await chain.code_at(address, block)
+    return name_earlier_build(await chain.code_at(address, block))
+
+
+def name_earlier_build(code: bytes) -> str:
+    """Return the contract's name for the runtime code of a forwarder of release 0.8.0, and otherwise ""."""
     return next((build.name for build in EARLIER_FORWARDERS if creates(build.contract.bytecode, code)), "")
 
 

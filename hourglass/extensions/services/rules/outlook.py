@@ -16,6 +16,7 @@ LACKS = {
     "StreamForwarder": "It cannot be simulated between needs, and a call without effect is not slowed down.",
     "ResultForwarder": "It accepts a call whose need another call has served, and rejects `calls_expire`.",
 }
+REPLACING_PAGE = "the manual's page upgrade#replace-a-forwarder"
 NO_OVERDRAFT = (
     "The fee vault of release 0.8.0 has no overdraft. If another service of this account spends the daily budget, this "
     "one's starts and deliveries wait for midnight UTC."
@@ -51,9 +52,21 @@ def judge_outlook(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServicePr
         detail = (
             f"{receiver.address} is release 0.8.0's {receiver.earlier_build}. {LACKS[receiver.earlier_build]}"
         )
-        yield build_problem(
-            NOTE, Reason.CALL_EXPIRED, detail, "See the manual's page upgrade#replace-a-forwarder."
+        yield build_problem(NOTE, Reason.CALL_EXPIRED, detail, f"See {REPLACING_PAGE}.")
+    if receiver.ignores_false and (tokens := _list_token_calls(facts, receiver)):
+        detail = (
+            f"The forwarder {receiver.address} on chain {receiver.chain_id} is of release 0.9.0 or earlier, so a call "
+            f"of {' or '.join(tokens)} that returns false counts as made."
         )
+        advice = f"Unless its tokens revert on every failure, replace it: {REPLACING_PAGE}."
+        yield build_problem(NOTE, Reason.CALL_FAILS, detail, advice)
+
+
+def _list_token_calls(facts: ServiceFacts, receiver: Receiver) -> list[str]:
+    assert facts.latest is not None
+    name = facts.latest.definition.phases[receiver.phase].name
+    chain_id = None if receiver.is_on_source else receiver.chain_id
+    return sorted(call[2] for call in facts.token_calls if call[:2] == (name, chain_id))
 
 
 def judge_coverage(facts: ServiceFacts) -> Iterator[ServiceProblem]:

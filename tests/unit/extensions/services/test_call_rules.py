@@ -177,6 +177,23 @@ def test_calls_of_the_version_that_is_being_replaced_are_judged_too() -> None:
     assert problem.reason is Reason.CALL_OVERDUE
 
 
+@pytest.mark.parametrize(
+    ("ignores_false", "listed", "note_count"),
+    [
+        (True, ("upkeep", None), 1),
+        (False, ("upkeep", None), 0),
+        (True, ("other", None), 0),
+        (True, ("upkeep", 8453), 0),
+    ],
+)
+def test_an_earlier_forwarder_with_a_token_call_is_only_a_note(ignores_false, listed, note_count) -> None:
+    facts = facts_of(recorded())
+    receiver = replace(facts.receivers[0], ignores_false=ignores_false)
+    calls = frozenset({(*listed, "transfer(address,uint256)")})
+    health = judge_service(replace(facts, receivers=(receiver,), token_calls=calls))
+    assert (health.state.value, len(health.notes)) == ("healthy", note_count)
+
+
 def test_a_miss_outlasts_its_execution() -> None:
     facts = facts_of(recorded(HOUR, run=2))
     ended = run_of(2, PhaseStatus.COMPLETED, version=facts.latest)
