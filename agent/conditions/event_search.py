@@ -266,8 +266,8 @@ class EventSearch:
         view = self.code.snapshot.view
         block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
         settled = BlockNumber(last - SETTLED_SPAN.to_blocks(block_s))
-        async for start, found in read_in_ranges(read, self.cache.next_block_to_scan(search), last):
-            logs = [log for log in found if log.block > first or log.log_index >= first_log_index]
+        async for start, matching in read_in_ranges(read, self.cache.next_block_to_scan(search), last):
+            logs = [log for log in matching if log.block > first or log.log_index >= first_log_index]
             # Save progress after each range, because the endpoint may fail before the scan ends.
             self.cache.mark_scanned(search, min(start, settled))
             match_index: int | None = 0

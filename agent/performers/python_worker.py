@@ -423,7 +423,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     stakes = [(raw, StakeWeight(int(weight))) for raw, weight in request["observations"]]
     if phase._gate is not None and _is_skipped_by_quorum(stakes, int(request["quorum"])):
         return SKIPPED_RESULT
-    observed = [each for each in stakes if not phase._is_placeholder(each[0])]
+    observed = [(raw, weight) for raw, weight in stakes if not phase._is_placeholder(raw)]
     observations = decode_observations(observed, phase.phase_type, phase.value_type)
     try:
         reduced = reduce_remaining(phase.reducer, observations, sum(weight for _, weight in stakes))

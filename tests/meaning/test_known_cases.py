@@ -23,6 +23,8 @@ from hourglass import (
     stake_weighted_median,
 )
 from hourglass.errors import DefinitionError, HandlerError
+from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS, SHARED
+from hourglass.operations.project.shared_forwarders import suits_phases
 from hourglass.operations.review.offline import offline_findings
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
@@ -152,8 +154,10 @@ CASES = {
     ),
     "a function that raises in a branch that may fail": (
         "int",
-        "act = when(lambda ctx: 1 // ctx.result(n) > 0, on_failure='continue'); "
-        "last = immediate(after=[act], run_if_skipped=True, timeout='1m')",
+        (
+            "act = when(lambda ctx: 1 // ctx.result(n) > 0, on_failure='continue'); "
+            "last = immediate(after=[act], run_if_skipped=True, timeout='1m')"
+        ),
         {1: "act last", 0: "last"},
     ),
 }
@@ -352,8 +356,10 @@ def test_a_wait_sees_earlier_events_unless_one_could_end_two_waits(latest_rules,
     ("phases", "remedy"),
     [
         (
-            "first = immediate(on_failure='spare', timeout=60); last = when(PAID, after=[first], timeout=60); "
-            "spare = conditional(when=PAID, timeout=60)",
+            (
+                "first = immediate(on_failure='spare', timeout=60); last = when(PAID, after=[first], timeout=60); "
+                "spare = conditional(when=PAID, timeout=60)"
+            ),
             "define 'spare' before it",
         ),
         ("due = when(lambda ctx: ctx.chain.time > 5, timeout='1h')", "at_time"),
@@ -418,3 +424,21 @@ async def test_a_scaled_result_serves_as_a_threshold_and_as_a_watched_value(late
 
     async with memory_network(flow, weights=(1,)) as network:
         assert await network.result(await network.execute(), last)
+
+
+@pytest.mark.parametrize(
+    ("phases", "suited"),
+    [
+        (ARMS, [0]),
+        (
+            "outside = when(any_of(n < 95, n > 105)); inside = when(all_of(n >= 99, n <= 101))",
+            [0, SEPARATE_NEEDS],
+        ),
+        ("some = when(n > 5); more = when(n > 10)", [SEPARATE_NEEDS]),
+    ],
+)
+def test_a_shared_forwarder_that_0_9_0_deployed_still_suits_its_phases(phases, suited):
+    definition = load(phases).flow.compile()
+    assert [
+        flag for flag in (0, SEPARATE_NEEDS) if suits_phases(SHARED | flag | 0b110, definition, [1, 2])
+    ] == suited

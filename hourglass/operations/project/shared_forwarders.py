@@ -23,6 +23,13 @@ def encode_phases(definition: WorkflowDefinition, indexes: Sequence[int]) -> int
     return SHARED | needs | sum(1 << index for index in indexes)
 
 
+def suits_phases(deployed: int, definition: WorkflowDefinition, indexes: Sequence[int]) -> bool:
+    """Return True if a forwarder's `phaseIndex` is the one that this release or 0.9.0 gives these phases."""
+    if deployed == (wanted := encode_phases(definition, indexes)):
+        return True
+    return deployed == wanted | SEPARATE_NEEDS and not _were_known_as_branches(definition, indexes)
+
+
 def longest_age_s(ages_s: Sequence[int]) -> int:
     """Return the `maxResultAge` that suits all phases. Zero means no limit."""
     return max(ages_s) if all(ages_s) else 0
@@ -74,7 +81,7 @@ def _are_branches(definition: WorkflowDefinition, indexes: Sequence[int]) -> boo
     )
 
 
-def were_known_as_branches(definition: WorkflowDefinition, indexes: Sequence[int]) -> bool:
+def _were_known_as_branches(definition: WorkflowDefinition, indexes: Sequence[int]) -> bool:
     """Return True if release 0.9.0 could prove `_are_branches`. If not, its forwarder has separate needs."""
     # Another phase's result may come from its fallback, and then proves nothing about its condition.
     conditions = [

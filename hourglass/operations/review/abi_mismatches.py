@@ -82,7 +82,7 @@ class _Compiled:
         others = {name: group for (own, name), group in self.abi.declarations.items() if own == kind}
         effect = "no log matches it" if kind == "event" else "every call reverts"
         if namesakes := [group[0] for group in others.values() if group[0].name == declared.name]:
-            actual = " and ".join(f"`{_format(kind, each)}`" for each in namesakes)
+            actual = " and ".join(f"`{_format(kind, namesake)}`" for namesake in namesakes)
             return f"{subject} has only {actual}, so {effect}. {REMEDY}"
         hint = "".join(f"Did you mean {name}? " for name in get_close_matches(member.signature, others, 1))
         return f"{subject} has no such {kind}, so {effect}. {hint}{REMEDY}" if use.is_bound else ""
@@ -132,7 +132,9 @@ def _compare_functions(declared: Declaration, compiled: Declaration) -> str:
 
 
 def _compare_names(declared: Sequence[Parameter], compiled: Sequence[Parameter]) -> str:
-    own, actual = ([each.name.strip("_") for each in parameters] for parameters in (declared, compiled))
+    own, actual = (
+        [parameter.name.strip("_") for parameter in parameters] for parameters in (declared, compiled)
+    )
     moved = (
         name for name, other in zip(own, actual, strict=False) if name and name != other and name in actual
     )
@@ -151,6 +153,8 @@ def _layout(parameters: Sequence[Parameter]) -> list[str]:
 
 
 def _format(kind: Kind, declaration: Declaration) -> str:
-    inputs, outputs = (", ".join(map(str, each or ())) for each in (declaration.inputs, declaration.outputs))
+    inputs, outputs = (
+        ", ".join(map(str, parameters or ())) for parameters in (declaration.inputs, declaration.outputs)
+    )
     suffix = f" returns ({outputs})" if outputs else " anonymous" * declaration.is_anonymous
     return f"{kind} {declaration.name}({inputs}){suffix}"

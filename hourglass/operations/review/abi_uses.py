@@ -123,17 +123,17 @@ class _Scope:
                         else parse_event_signature(signature)
                     )
                     set_filters = (
-                        at for at, each in enumerate(filters, 1) if self._evaluate(each) is not None
+                        at for at, argument in enumerate(filters, 1) if self._evaluate(argument) is not None
                     )
                     count = max(set_filters, default=0)
                     yield AbiUse(place, to_address(target), chain_of(target), (member,), count)
             case ast.Attribute(value=owner) | ast.Subscript(value=owner):
                 if isinstance(target := self._evaluate(owner), Contract):
                     use = AbiUse(place, to_address(target), chain_of(target), ())
-                    if isinstance(found := self._evaluate(node), ContractFunction):
-                        yield use._replace(members=found.functions)
-                    elif isinstance(found, EventSignature):
-                        yield use._replace(members=(found,), is_bound=False)
+                    if isinstance(member := self._evaluate(node), ContractFunction):
+                        yield use._replace(members=member.functions)
+                    elif isinstance(member, EventSignature):
+                        yield use._replace(members=(member,), is_bound=False)
 
     def _evaluate(self, node: ast.expr) -> Any:
         """Return an expression's value without running the author's code, or NOTHING. Raises ValueError."""

@@ -73,7 +73,7 @@ def _explain_listed(consumer: Consumer, folder: Path, project: ProjectConfig) ->
                     ]
                     is_compound = any(COMPOUND_SIGNS.intersection(abi.functions) for abi in abis)
                     for key in {("function", prefix[0]): None for at, prefix in listed if at == target}:
-                        known = [each for abi in abis for each in abi.declarations.get(key, ())]
+                        known = [declared for abi in abis for declared in abi.declarations.get(key, ())]
                         yield explain_result(target, known, is_compound)
 
 
@@ -104,12 +104,12 @@ def explain_result(target: str, declarations: Sequence[Declaration], is_compound
 
 def _merge_outputs(declarations: Sequence[Declaration]) -> list[Parameter]:
     """Return the longest list of results. Each has the first name that any declaration gives it."""
-    lists = [each.outputs for each in declarations if each.outputs]
+    lists = [declaration.outputs for declaration in declarations if declaration.outputs]
     longest: Sequence[Parameter] = max(lists, key=len) if lists else ()
     merged = []
     for position, output in enumerate(longest):
-        variants = [each[position] for each in lists if position < len(each)]
-        merged.append(replace(output, name=next((each.name for each in variants if each.name), "")))
+        variants = [outputs[position] for outputs in lists if position < len(outputs)]
+        merged.append(replace(output, name=next((variant.name for variant in variants if variant.name), "")))
     return merged
 
 

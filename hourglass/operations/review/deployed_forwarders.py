@@ -30,7 +30,7 @@ from hourglass.operations.project.forwarder_checks import (
     returns_calls,
 )
 from hourglass.operations.project.settings import is_forwarder
-from hourglass.operations.project.shared_forwarders import encode_phases, were_known_as_branches
+from hourglass.operations.project.shared_forwarders import suits_phases
 from hourglass.operations.review.call_results import RESULT_RULE
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.workflow.authoring.authored_phase import Phase
@@ -141,7 +141,9 @@ class _Review:
             return ""
         entry, address = self._find_entry(), self.consumer.account
         returned = (function for call in returned_calls(self.phase) for function in call.functions)
-        signatures = {each.signature for each in (listed_functions(entry.calls) if entry else returned)}
+        signatures = {
+            function.signature for function in (listed_functions(entry.calls) if entry else returned)
+        }
         tokens = sorted(signatures.intersection(TOKEN_CALLS))
         if not (tokens and ignores_false(await self.chain.code(address))):
             return ""
@@ -161,11 +163,9 @@ class _Review:
         if (served := decode_phases(actual)) != wanted:
             needed = f"{phase.name!r} is" if len(wanted) == 1 else "the workflow needs"
             yield f"serves phase {' and '.join(map(str, served))}, but {needed} phase {' and '.join(map(str, wanted))}"
-        elif actual != encode_phases(self.workflow.compile(), wanted):
-            if not actual & SEPARATE_NEEDS:
-                yield "is for phases that exclude each other"
-            elif were_known_as_branches(self.workflow.compile(), wanted):
-                yield "is for phases that can both act in an execution"
+        elif not suits_phases(actual, self.workflow.compile(), wanted):
+            relation = "can both act in an execution" if actual & SEPARATE_NEEDS else "exclude each other"
+            yield f"is for phases that {relation}"
         if kind is ConsumerKind.RESULT_FORWARDER:
             view = self.chain.view_or_none(load_contract(kind), self.consumer.account, "isVoid", b"", 0)
             is_earlier = await view is None

@@ -24,7 +24,7 @@ def with_earlier_events(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
 def find_rival_wait(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
     """Return a phase before this one, or a fallback of such a phase, that may wait for the same log."""
     own = awaited_events(phase)
-    earlier = (each for other in list_ancestors(phase, phases) for each in with_fallbacks(other, phases))
+    earlier = (member for other in list_ancestors(phase, phases) for member in with_fallbacks(other, phases))
     for other in earlier:
         if any(_may_match_the_same_log(event, rival) for rival in awaited_events(other) for event in own):
             return other
@@ -40,10 +40,12 @@ def awaited_events(phase: Phase[Any]) -> list[ChainEvent | None]:
 
 def list_ancestors(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
     """Return the phases that must end before this one starts."""
-    found = resolve_phases(phase.settings.after, phases)
-    for other in found:  # the list grows
-        found += [each for each in resolve_phases(other.settings.after, phases) if each not in found]
-    return found
+    ancestors = resolve_phases(phase.settings.after, phases)
+    for other in ancestors:  # the list grows
+        ancestors += [
+            earlier for earlier in resolve_phases(other.settings.after, phases) if earlier not in ancestors
+        ]
+    return ancestors
 
 
 def _may_match_the_same_log(first: ChainEvent | None, second: ChainEvent | None) -> bool:
@@ -51,5 +53,5 @@ def _may_match_the_same_log(first: ChainEvent | None, second: ChainEvent | None)
         return True
     pairs = zip(first.topics, second.topics, strict=False)
     return first.emitter == second.emitter and all(
-        one == other or ANY_TOPIC in (one, other) for one, other in pairs
+        topic == other or ANY_TOPIC in (topic, other) for topic, other in pairs
     )

@@ -105,7 +105,7 @@ def _find_function_faults(phase: Phase[Any], phases: Phases) -> Iterator[Fault]:
     if phase._stated.test is not None:
         required, checked = Reach.of(phase._stated.test).split_phases(phases[: phase.index])
         listed = resolve_phases(phase.settings.after, phases)
-        for other in (each for each in (*required, *checked) if each not in listed):
+        for other in (named for named in (*required, *checked) if named not in listed):
             text = f"it reads {other.name!r} through a helper that is defined later: move that helper above the branch."
             yield Fault(phase, "not_in_after", f"phase {phase.name!r}: {text}")
     elif (
@@ -168,7 +168,7 @@ def _find_escapes(phase: Phase[Any], requirements: Requirements, action: str) ->
         )
         yield Fault(phase, "ignores_skip", f"phase {phase.name!r}: {text}")
     for gate in ignored_gates(phase, requirements):
-        if any(each._branch for each in (phase, *with_fallbacks(gate, requirements.phases))):
+        if any(member._branch for member in (phase, *with_fallbacks(gate, requirements.phases))):
             is_skippable = can_be_skipped(phase) and not PLANS[phase.phase_type].observes
             yield Fault(
                 phase,
@@ -190,7 +190,7 @@ def ignored_gates(phase: Phase[Any], requirements: Requirements) -> list[Phase[A
         entered.add(current)
         named = resolve_phases(_list_stated_names(current), phases)
         ignored = {
-            each for other in resolve_phases(current.settings.after, phases) for each in ignored_by(other)
+            skip for other in resolve_phases(current.settings.after, phases) for skip in ignored_by(other)
         }
         if current._branch and can_be_skipped(current) and not current.settings.run_if_skipped:
             ignored = {(gate, holds) for gate, holds in ignored if phases[gate] not in named}

@@ -87,7 +87,7 @@ def _with_stated_needs(phase: Phase[Any], earlier: Phases, is_guarded: bool, rul
     if stated.condition is not None:
         stated = replace(stated, condition=with_unsigned_order(stated.condition, earlier))
     if isinstance(phase.when, NonEmptyResult):
-        stated = replace(stated, required=tuple(each.name for each in earlier[phase.when.phase_index :][:1]))
+        stated = replace(stated, required=list_names(earlier[phase.when.phase_index :][:1]))
     elif phase.when is not None and is_guarded:
         is_searched = rules >= Rules.CHECKED and not isinstance(phase.when, FixedCondition)
         named = (

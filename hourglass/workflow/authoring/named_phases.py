@@ -83,7 +83,7 @@ def split_named_phases(
 
 def names_used_by(function: object) -> set[str]:
     """Return all names that a function uses, also through the functions of its own module."""
-    return {name for each in with_helpers(function) for name in code_names(each.__code__)}
+    return {name for helper in with_helpers(function) for name in code_names(helper.__code__)}
 
 
 def code_names(code: CodeType) -> set[str]:

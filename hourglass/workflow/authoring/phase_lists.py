@@ -14,16 +14,16 @@ from hourglass.workflow.limits import MAX_PHASES
 Phases = Sequence[Phase[Any]]
 
 
-def resolve_phases(listed: Iterable[Phase[Any] | str], phases: Phases) -> list[Phase[Any]]:
+def resolve_phases(listed: Iterable[object], phases: Phases) -> list[Phase[Any]]:
     """Return the phases that an option lists as objects or by name."""
     # An invalid option can hold anything, and `compile` reports it.
-    known = {each for each in listed if isinstance(each, Phase | str)}
+    known = {entry for entry in listed if isinstance(entry, Phase | str)}
     return [phase for phase in phases if phase in known or phase.name in known]
 
 
 def list_names(listed: Iterable[Phase[Any] | str]) -> tuple[str, ...]:
     """Return the names of the phases that an option lists, whether or not they are defined yet."""
-    return tuple(str(getattr(each, "name", each)) for each in listed)
+    return tuple(str(getattr(entry, "name", entry)) for entry in listed)
 
 
 def with_dependencies(phase: Phase[Any], others: Phases) -> Phase[Any]:

@@ -3,22 +3,25 @@
 The definitions of releases 0.8.0 and 0.9.0 depend only on `named_phases`, which reads the function's own code.
 """
 
+import dis
 import inspect
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
-from types import FunctionType
+from functools import cache, partial
+from types import FunctionType, SimpleNamespace
 from typing import Any
 
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import Phase
-from hourglass.workflow.authoring.named_phases import Use, code_names, list_uses
+from hourglass.workflow.authoring.named_phases import UNDEFINED, Use, code_names, list_uses
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent, Condition, leaves_of
 
 MAX_VALUES = 10_000
 """The search ends after this many values, which only a library's code or a large table reaches."""
 COLLECTIONS = (list, tuple, set, frozenset)
+WRAPPERS = (SimpleNamespace, type(cache(print)))
+"""Types of the standard library whose objects can hold the author's code or conditions."""
 HELD = "(held)"
 """The `method` of a value from a collection or a default argument, whose use the bytecode does not show."""
 
@@ -37,7 +40,7 @@ class Reach:
         pending = [Use(function, HELD, None)]
         for use in pending:  # the list grows
             if len(uses) == MAX_VALUES:
-                uses.append(Use(object(), None, None))  # stands for the unknown rest
+                uses.append(Use(UNDEFINED, None, None))  # stands for the unknown rest
                 break
             if (members := _open(use)) is None:
                 uses.append(use)
@@ -62,7 +65,9 @@ class Reach:
             if use.method == "has_result" or (checks_variables and use.method != "result")
         }
         required = {use.value for use in named} - checked
-        return [each for each in phases if each in required], [each for each in phases if each in checked]
+        return [phase for phase in phases if phase in required], [
+            phase for phase in phases if phase in checked
+        ]
 
     @property
     def tested_phases(self) -> list[Phase[Any]]:
@@ -84,7 +89,12 @@ class Reach:
     @property
     def may_await_event(self) -> bool:
         """False only if no `chain_event` can come from the code."""
-        return not self.functions or any(_may_give_event(use.value) for use in self.uses)
+        return not self.is_known or any(_gives_event(use.value) for use in self.uses)
+
+    @property
+    def is_known(self) -> bool:
+        """False if the code uses something that cannot be followed, such as an object or a name that is not bound."""
+        return bool(self.functions) and not any(_is_opaque(use.value) for use in self.uses)
 
 
 def _open(use: Use) -> list[Use] | None:
@@ -93,7 +103,7 @@ def _open(use: Use) -> list[Use] | None:
     if isinstance(value, FunctionType) and _is_authors(value):
         defaults = (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
         wrapped = [value.__wrapped__] if hasattr(value, "__wrapped__") else []
-        return [*list_uses(value), *_hold((*defaults, *wrapped))]
+        return [*list_uses(value), *_hold((*defaults, *wrapped, *_list_imported(value)))]
     if inspect.ismodule(value) and use.attribute is not None and not _is_standard(value.__name__):
         member = getattr(value, use.attribute, value)
         return None if inspect.ismodule(member) else list(_hold([member]))
@@ -104,7 +114,15 @@ def _open(use: Use) -> list[Use] | None:
     return list(_hold(value)) if isinstance(value, COLLECTIONS) else None
 
 
-def _hold(values: Any) -> Iterator[Use]:
+def _list_imported(function: FunctionType) -> list[object]:
+    """Return what the import statements within a function may bind."""
+    if not any(step.opname == "IMPORT_NAME" for step in dis.get_instructions(function)):
+        return []
+    named = (getattr(triggers, name, None) for name in sorted(code_names(function.__code__)))
+    return [UNDEFINED, *filter(_is_constructor, named)]
+
+
+def _hold(values: Iterable[object]) -> Iterator[Use]:
     return (Use(value, HELD, None) for value in values)
 
 
@@ -125,14 +143,17 @@ def _is_constructor(value: object) -> bool:
     return isinstance(value, FunctionType) and value.__module__ == triggers.__name__
 
 
-def _may_give_event(value: object) -> bool:
+def _gives_event(value: object) -> bool:
     if isinstance(value, Condition):
         return any(isinstance(leaf, ChainEvent) for leaf in leaves_of(value))
+    return value is triggers.chain_event
+
+
+def _is_opaque(value: object) -> bool:
     if inspect.ismodule(value):
         return not _is_standard(value.__name__)
-    if value is triggers.chain_event or type(value) is object:
+    if value is UNDEFINED or inspect.ismethod(value) or isinstance(value, WRAPPERS):
         return True
-    module = getattr(
-        value if inspect.isroutine(value) or inspect.isclass(value) else type(value), "__module__", None
-    )
-    return hasattr(value, "__wrapped__") or not (_is_standard(module) or _is_ours(module))
+    owner = value if inspect.isroutine(value) or inspect.isclass(value) else type(value)
+    module = getattr(owner, "__module__", None)
+    return not _is_standard(module) and not _is_ours(module)

@@ -19,6 +19,7 @@ from hourglass.workflow.encoding.topics import to_stored_filter
 from hourglass.workflow.handler.context import PhaseReference
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_address
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.schedules.terms import Schedule, build_schedule
 from hourglass.workflow.starting_event import AwaitedResult
 
@@ -48,6 +49,7 @@ class UpstreamWorkflow(Protocol):
     """The part of the `Workflow` interface that `Workflow.after` needs from the upstream workflow."""
 
     name: str
+    _rules: Rules
 
     @property
     def phases(self) -> "Sequence[Phase[Any]]":

@@ -578,7 +578,7 @@ def to_condition(given: Condition | PhaseReference[bool] | bool) -> Condition:
         require_condition(given)  # raises an error that explains how to create a condition
     if returned != BOOL:
         remedy = "compare its result, for example with result_above(phase, value)"
-        if number_range(returned) is None:
+        if number_range(given.result_type) is None:
             remedy = f"to act if its result is not empty, write `when=found({given.name})`"
         raise TriggerError(f"phase {given.name!r} returns {declared_type(given)}, not bool: {remedy}.")
     return ResultCompare(given.index, Comparison.EQUAL, 1, workflow=given.workflow)
@@ -624,7 +624,7 @@ def _copy_as(kind: type[ResultCompare], test: ResultCompare) -> ResultCompare:
 
 
 def _result_condition(
-    phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int | Decimal
+    phase: PhaseReference[Any] | int | str, comparison: Comparison, value: Any
 ) -> ResultCompare:
     if isinstance(value, PhaseReference):
         raise TriggerError(

@@ -42,7 +42,7 @@ def opposite(condition: Condition) -> Condition:
 
 def join_all(conditions: Iterable[Condition]) -> Condition:
     """Return the condition that all of these hold. It may exceed the state machine's limits."""
-    parts = (part for each in conditions for part in conjuncts(each) if part != Always())
+    parts = (part for condition in conditions for part in conjuncts(condition) if part != Always())
     return _join(AllOf, tuple(dict.fromkeys(parts)) or (Always(),))
 
 
@@ -70,6 +70,6 @@ def tested_phases(terms: Iterable[Condition | None]) -> tuple[set[PhaseIndex], s
             case ResultCompare(index) | ResultDelivered(index) | HasResult(index):
                 yield index, is_negated
 
-    found = {test for term in terms for test in tests(term, False)}
-    plain = {index for index, is_negated in found if not is_negated}
-    return plain, {index for index, is_negated in found if is_negated}
+    signed = {test for term in terms for test in tests(term, False)}
+    plain = {index for index, is_negated in signed if not is_negated}
+    return plain, {index for index, is_negated in signed if is_negated}

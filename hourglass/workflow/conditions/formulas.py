@@ -63,7 +63,9 @@ class Formula:
         point, node = {}, self
         while node.branches:
             intervals = zip((node.variable.low, *node.bounds), node.branches, strict=True)
-            point[node.variable], following = next(each for each in intervals if each[1] is not FALSE)
+            point[node.variable], following = next(
+                interval for interval in intervals if interval[1] is not FALSE
+            )
             node = following
         return point
 
@@ -121,7 +123,9 @@ def _split(*parts: Formula) -> Formula:
 
 
 def _node(variable: Variable, intervals: list[tuple[int, Formula]]) -> Formula:
-    kept = [each for at, each in enumerate(intervals) if not at or each[1] is not intervals[at - 1][1]]
+    kept = [
+        interval for at, interval in enumerate(intervals) if not at or interval[1] is not intervals[at - 1][1]
+    ]
     if len(kept) == 1:
         return kept[0][1]
     lows, branches = zip(*kept, strict=True)

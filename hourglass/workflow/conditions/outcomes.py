@@ -138,10 +138,10 @@ class Outcomes:
 
     def ancestors(self, dependencies: Iterable[PhaseIndex]) -> list[PhaseIndex]:
         """Return these phases and all that they wait for, in the order of their definition."""
-        found = list(dict.fromkeys(dependencies))
-        for index in found:  # the list grows
-            found += [each for each in self.steps[index].dependencies if each not in found]
-        return sorted(found)
+        reached = list(dict.fromkeys(dependencies))
+        for index in reached:  # the list grows
+            reached += [other for other in self.steps[index].dependencies if other not in reached]
+        return sorted(reached)
 
     def _evaluate(self, condition: Condition, undecided: Formula) -> Formula:
         match condition:
@@ -177,7 +177,7 @@ class Outcomes:
             Comparison.GREATER: [above],
             Comparison.AT_LEAST: [(value, MAX_VALUE)],
         }
-        return any_holds(within(variable, *each) for each in ranges[test.comparison])
+        return any_holds(within(variable, *interval) for interval in ranges[test.comparison])
 
     def _resolve(self, index: PhaseIndex) -> Outcome:
         step = self.steps[index]

@@ -44,7 +44,7 @@ def _list_tests(wanted: Formula, phases: Sequence[PhaseIndex], outcomes: Outcome
     choices = {node for formula in formulas for node in formula.walk() if node.variable.name == VALUE}
     bounds = {(PhaseIndex(node.variable.phase), bound) for node in choices for bound in node.bounds}
     bounds |= {(index, 1) for index in phases if outcomes.steps[index].returns is not None}
-    for index, bound in sorted(each for each in bounds if each[0] in phases):
+    for index, bound in sorted(pair for pair in bounds if pair[0] in phases):
         if bound == NO_WORD:
             plain.append(ResultCompare(index, Comparison.AT_LEAST, MIN_VALUE))
             continue

@@ -57,5 +57,7 @@ def mark_scaled(value: Any, phase: str) -> Any:
         if type(latest := getattr(value, "value", None)) is int:
             return replace(value, value=ScaledInteger(latest, phase))
         if (values := getattr(value, "values", None)) is not None:
-            return replace(value, values={tick: mark_scaled(each, phase) for tick, each in values.items()})
+            return replace(
+                value, values={tick: mark_scaled(number, phase) for tick, number in values.items()}
+            )
     return value

@@ -9,7 +9,9 @@ TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transfer
 
 def is_token_call(calldata: bytes) -> bool:
     """Return True if the calldata, or a prefix of it, names one of `TOKEN_CALLS`."""
-    return any(calldata[:SELECTOR_BYTES] == parse_function_signature(each).selector for each in TOKEN_CALLS)
+    return any(
+        calldata[:SELECTOR_BYTES] == parse_function_signature(signature).selector for signature in TOKEN_CALLS
+    )
 
 
 def is_false_token_result(calldata: bytes, output: bytes) -> bool:

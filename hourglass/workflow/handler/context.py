@@ -82,7 +82,7 @@ class PhaseReference(Generic[T]):
         """
         if self.decimals is None:
             raise ValueError(f"phase {self.name!r} states no `decimals`")
-        if not isinstance(value, int) or isinstance(value, bool):
+        if not issubclass(type(value), int) or type(value) is bool:
             raise ValueError(f"expected a certified int of phase {self.name!r}, not {type(value).__name__}")
         return unscale(value, self.decimals)
 

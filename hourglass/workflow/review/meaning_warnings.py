@@ -56,8 +56,8 @@ def _warn_of_early_event(phase: Phase[Any], workflow: Workflow) -> Iterator[str]
     if phase.trigger_mode is TriggerMode.SOURCE or phase.metadata.endswith(EARLIER_EVENTS_MARKER):
         return
     listed = resolve_phases(phase.settings.after, workflow.phases) if awaited_events(phase) else []
-    earlier = (each for other in listed for each in list_ancestors(other, workflow.phases))
-    if (request := next((each for each in earlier if each.settings.consumer), None)) is not None:
+    earlier = (ancestor for other in listed for ancestor in list_ancestors(other, workflow.phases))
+    if (request := next((ancestor for ancestor in earlier if ancestor.settings.consumer), None)) is not None:
         remedy = (
             "Wait" if workflow._rules >= Rules.CHECKED else f"{ADOPTION}, with which it sees them. Or wait"
         )

@@ -1,6 +1,5 @@
 """Finds the phases of an author's source that release 0.9.0 builds wrongly, where no definition shows the fault."""
 
-import dis
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import pairwise
@@ -10,8 +9,9 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When
 from hourglass.workflow.authoring.comparisons import LOWER_BOUNDS, UPPER_BOUNDS, is_uint256
-from hourglass.workflow.authoring.named_phases import cannot_build_condition, list_uses, with_helpers
+from hourglass.workflow.authoring.named_phases import list_uses
 from hourglass.workflow.authoring.phase_lists import Phases, stored_condition
+from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import Requirements, can_be_skipped
 from hourglass.workflow.conditions.formulas import all_hold
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -92,20 +92,17 @@ def _find_suspects(phases: Phases) -> Iterator[Suspect]:
 
 
 def _returns_no_condition(function: When) -> bool:
-    """Return True if no condition can come from the function's names, its default arguments or its own imports."""
-    return cannot_build_condition(function) and not any(
-        code.__defaults__
-        or code.__kwdefaults__
-        or any(step.opname == "IMPORT_NAME" for step in dis.get_instructions(code))
-        for code in with_helpers(function)
-    )
+    """Return True only if that is certain, because `status` must raise no false alarm."""
+    reach = Reach.of(function)
+    return reach.is_known and not reach.builds_condition and not reach.tested_phases
 
 
 def _list_ordered_by_function(phase: Phase[Any]) -> tuple[str, ...]:
     """Return the uint256 phases that the condition's function passes to `result_below` or its like."""
     names = (
         argument.value.name
-        for callee, argument in pairwise(list_uses(phase.when))
+        for function in Reach.of(phase.when).functions
+        for callee, argument in pairwise(list_uses(function))
         if any(callee.value is ordering or callee.attribute == ordering.__name__ for ordering in ORDERINGS)
         and isinstance(argument.value, Phase)
         and is_uint256(argument.value)
