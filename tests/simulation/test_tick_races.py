@@ -3,24 +3,27 @@
 The races end each run. Honest nodes have only latency, and the adversary draws its values, stop votes, quorums, rounds,
 recipients and timing in every tick. The oracle verifies that:
 
-- every tick that an honest aggregator leads is certified, with every key that all honest operators report;
+- every tick that an honest aggregator leads is certified, with every key that all honest operators report, once the
+  leader and an honest quorum have their confirmations;
 - an alarm that all honest operators raise stops its series at that tick, or at the next after a Byzantine leader;
 - no series stops without an honest vote;
 - no agent holds conflicting proposals against an honest aggregator.
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 import pytest
 
 from agent import duty, handlers
+from agent.rules import checks
 from agent.rules.proposal_conflicts import SignedProposal
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, run_tick_races
 
 
-def race(seed: int, faults: frozenset[FaultKind]) -> SeedResult:
+def race(seed: int, faults: frozenset[FaultKind], *settings: tuple[str, float]) -> SeedResult:
     """Run only the last period of a simulation."""
 
     async def script(world: SimulatedNetwork) -> None:
@@ -28,7 +31,25 @@ def race(seed: int, faults: frozenset[FaultKind]) -> SeedResult:
             node.start()
         await run_tick_races(world)
 
-    return run_scenario(Plan(operators=4, faults=faults), seed, script)
+    return run_scenario(Plan(operators=4, faults=faults, settings=settings), seed, script)
+
+
+@pytest.mark.parametrize("node", ["agent", "aggregator"])
+def test_ticks_that_are_due_before_the_configured_confirmations_may_be_missed(node: str) -> None:
+    assert race(0, NONE, (f"{node}.chain.confirmations", 3)).violations == ()
+
+
+def test_the_oracle_catches_agents_that_wait_for_more_confirmations_than_configured(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    check = checks.check_confirmations
+
+    def one_block_late(slot, snapshot, identity):
+        return check(slot, snapshot, replace(identity, confirmations=identity.confirmations + 1))
+
+    monkeypatch.setattr(checks, "check_confirmations", one_block_late)
+    violations = (text for seed in range(10) for text in race(seed, NONE).violations)
+    assert any("was missed though an honest aggregator led it" in text for text in violations)
 
 
 def test_the_oracle_catches_a_stop_without_an_honest_vote(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -399,6 +399,8 @@ class SimulatedNetwork:
         if is_byzantine:
             random = seeded_random(self.seed, f"lies of {name}")
             adversary = ByzantineOperator(index, self.coalition, random, partial(self._trace_tactic, name))
+        else:
+            self.checker.ticks.operator_confirmations[keys.operator] = config.chain.confirmations
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             if keys.operator in self.checker.vault.absentees:
@@ -465,6 +467,8 @@ class SimulatedNetwork:
                 lambda: self.now,
                 report_request=(lambda _: None) if caller is None else caller.build_report_request,
             )
+        else:
+            self.checker.ticks.aggregator_confirmations[submitter.address] = config.chain.confirmations
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             honest_hook = self._honest_outgoing_hook(node, judged=False)

@@ -2,11 +2,13 @@
 
 The liveness rules hold while Byzantine nodes and latency are the only faults.
 A Byzantine aggregator can spoil the ticks that it leads, so the rules cover the ticks that honest aggregators lead.
+They omit the ticks that are due while the leader, or an operator that the quorum needs, awaits its confirmations.
 """
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Set
 from dataclasses import dataclass, field
+from math import inf
 
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.history import timetable_of
@@ -34,7 +36,7 @@ from messages.types import Attestation, TickCertificate
 
 PHASE = PhaseIndex(0)
 STARTUP_S = 3.0
-"""The time that nodes may need to notice a new execution. A tick that is due earlier may be missed."""
+"""The time that a leader may need to notice a confirmed start. A tick that is due earlier may be missed."""
 LED_TICKS_LABEL = "ticks that an honest aggregator led and had to certify"
 ALARMS_LABEL = "alarms that had to stop their series"
 
@@ -57,6 +59,10 @@ class TickOracle:
     byzantine_aggregators: Set[Address]
     report_violation: Callable[[str], None]
     counts: Counter[str]
+    operator_confirmations: dict[Address, int] = field(default_factory=dict)
+    """The `chain.confirmations` of each honest operator."""
+    aggregator_confirmations: dict[Address, int] = field(default_factory=dict)
+    """The `chain.confirmations` of each honest aggregator."""
     _certified: dict[tuple[ExecutionId, Tick], bytes] = field(default_factory=dict)
     _key_ids: dict[bytes, Set[bytes]] = field(default_factory=dict)
     """The IDs of the keys behind each keyed value that an honest operator has signed."""
@@ -110,15 +116,42 @@ class TickOracle:
 
     def _honestly_led_ticks(self, execution_id: ExecutionId) -> list[Tick]:
         state = self.ledger.latest_block.state
-        began, ticks = state.attempt_starts[execution_id, PHASE].at, timetable_of(state, execution_id, PHASE)
+        start, ticks = state.attempt_starts[execution_id, PHASE], timetable_of(state, execution_id, PHASE)
+        # An agent rejects a request that precedes its confirmations, and a resend may come after the tick has closed.
+        signable_at = self._block_time(start.block + self._quorum_confirmations(execution_id))
+        if is_keyed(state.phases_of(execution_id)[PHASE]):
+            # A leader waits only for operators that observed the previous tick (docs/protocol.md, "Waiting for keys").
+            signable_at += ticks.interval_s
         prefix = execution_id + PHASE.to_bytes(4, "big")
         leaders = sorted(state.aggregators, key=lambda aggregator: keccak(prefix + aggregator))
-        return [
-            tick
-            for tick in map(Tick, range(1, ticks.total + 1))
-            if ticks.timestamp(tick) >= began + STARTUP_S
-            and leaders[tick % len(leaders)] not in self.byzantine_aggregators
-        ]
+
+        def is_required(tick: Tick) -> bool:
+            leader, due_at = leaders[tick % len(leaders)], ticks.timestamp(tick)
+            if leader in self.byzantine_aggregators:
+                return False
+            noticed_at = self._block_time(start.block + self.aggregator_confirmations[leader]) + STARTUP_S
+            return due_at >= max(noticed_at, signable_at)
+
+        return list(filter(is_required, map(Tick, range(1, ticks.total + 1))))
+
+    def _quorum_confirmations(self, execution_id: ExecutionId) -> int:
+        """Return the fewest confirmations with which the honest operators alone reach the phase's threshold."""
+        state = self.ledger.latest_block.state
+        started = state.executions[execution_id].phase(PHASE).started
+        assert started is not None
+        table = state.table(started.operator_set, started.reference_timestamp)
+        assert table is not None
+        needed = table.total_weights[0] * state.phases_of(execution_id)[PHASE].consensus_threshold
+        waits = self.operator_confirmations
+        for count in sorted(set(waits.values())):
+            ready = (member for member in table.operators if waits.get(member.address, inf) <= count)
+            if sum(member.weights[0] for member in ready) * 10_000 >= needed:
+                return count
+        return max(waits.values())
+
+    def _block_time(self, number: int) -> float:
+        mined = self.ledger.get_block(number)
+        return inf if mined is None else mined.header.timestamp
 
     def _missing_markets(self, value: bytes) -> list[str]:
         return [market for market in MARKETS if keccak(market.encode()) not in self._key_ids.get(value, ())]
