@@ -38,6 +38,7 @@ def play(
     outage_s: float = 0,
     streams: int = 1,
     operators: int = 4,
+    settings: tuple[tuple[str, float], ...] = (),
 ) -> SeedResult:
     """Run paid streams one after another, with all operators down for `outage_s`. Restart the aggregators later."""
     patch.setattr(Script, "draw", lambda _: script)
@@ -61,7 +62,8 @@ def play(
         await simulation.check_payments(world, world.paid_streams, world.started_at)
         await run_payouts(world)
 
-    return run_scenario(Plan(operators, 2, 1, faults | {FaultKind.WORKLOADS}), SEED, scenario)
+    plan = Plan(operators, 2, 1, faults | {FaultKind.WORKLOADS}, settings=settings)
+    return run_scenario(plan, SEED, scenario)
 
 
 def lose_ticks(patch: pytest.MonkeyPatch) -> SeedResult:
@@ -93,6 +95,14 @@ def test_false_recounts_and_absence_reports_do_not_reduce_operator_pay(
     outcome = attack(monkeypatch)
     assert outcome.ok, outcome.violations
     assert (outcome.counts.recounts, outcome.counts.corrections) == (2, 1)
+
+
+def test_an_aggregator_that_waits_for_confirmations_corrects_false_absences(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    outcome = play(monkeypatch, faults=LIES, settings=(("aggregator.chain.confirmations", 3),))
+    assert outcome.ok, outcome.violations
+    assert outcome.counts.corrections == 1
 
 
 @pytest.mark.parametrize("operator_set", [BN254_SET, ECDSA_SET])
