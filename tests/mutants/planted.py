@@ -113,7 +113,7 @@ BYZANTINE = (
         "await self._hold_fallback(proposal, verified.snapshot)",
         "None",
         symptom="though an honest aggregator led it",
-        test=SEEDS,
+        test="tests/simulation/test_byzantine_aggregator.py::test_a_backup_and_one_operator_remove_no_key_from_the_honest_leaders_ticks",
     ),
     Mutant(
         "a stop needs the whole threshold's votes",

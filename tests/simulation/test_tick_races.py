@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 import pytest
+from simulation.seeds import last_good_first
 
 from agent import duty, handlers
 from agent.rules import checks
@@ -50,6 +51,18 @@ def test_the_oracle_catches_agents_that_wait_for_more_confirmations_than_configu
     monkeypatch.setattr(checks, "check_confirmations", one_block_late)
     violations = (text for seed in range(10) for text in race(seed, NONE).violations)
     assert any("was missed though an honest aggregator led it" in text for text in violations)
+
+
+def test_the_oracle_catches_agents_that_sign_a_backups_proposal_at_once(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def hold_nothing(*_: object) -> None:
+        pass
+
+    monkeypatch.setattr(duty.Duty, "_hold_fallback", hold_nothing)
+    faults = frozenset({FaultKind.AGGREGATOR_LIES, FaultKind.OPERATOR_LIES})
+    violations = (text for seed in last_good_first(range(60), 5) for text in race(seed, faults).violations)
+    assert any("though an honest aggregator led it" in text for text in violations)
 
 
 def test_the_oracle_catches_a_stop_without_an_honest_vote(monkeypatch: pytest.MonkeyPatch) -> None:
