@@ -30,6 +30,7 @@ ADDED_BY: dict[Rules, tuple[str, ...]] = {
         "`simulate` and `omit_failing` treat a token call that returns false as failed.",
         "An observation is skipped with the branch that it follows.",
         "A branch needs the phases in its `after`, even if its condition tests them in `any_of`.",
+        "In a branch, a test of a phase without a result is neither true nor false, so other tests can decide.",
         "A wait also sees the events that came before its phase started.",
         "A phase that can never run, or whose condition the chain would misread, does not load.",
     ),

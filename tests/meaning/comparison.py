@@ -33,6 +33,8 @@ REFUSALS = {
     "bytes, but at most": "split the phase",
     "only operators can run": "remove `triggered_by",
     "NonEmptyResult": "when=lambda ctx",
+    "would not run at all while": "has_result",
+    "may exclude each other": "otherwise",
     "nested more than": "flatten them",
     "only operators can check": "remove `triggered_by",
     "which only operators can check": "remove `triggered_by",

@@ -78,7 +78,7 @@ class Interpreter:
         if self.is_guarded(step.name) and not self.may_start(step, ends, world):
             return SKIPPED
         is_skippable = step.kind in BRANCHES or step.skip_if_unmet or has_found(step.condition)
-        holds = self.holds(step.condition, ends, world, step.name)
+        holds = self.is_met(step, ends, world)
         if holds and (step.kind != "source" or world.happens(step.name)):
             started.append(step.name)
             if not world.fails(step):
@@ -98,7 +98,7 @@ class Interpreter:
         if isinstance(step.condition, Function):
             return step.condition.form != "test"
         is_in_code = any(self.is_in_code(leaf) for leaf, _ in leaves(step.condition))
-        return is_in_code or not self.holds(step.condition, ends, Uneventful(), step.name)
+        return is_in_code or not self.is_met(step, ends, Uneventful())
 
     def is_in_code(self, leaf):
         types = ("str", "bytes", "list[int]", *(() if self.has_rules_2 else ("Uint64", "Uint256")))
@@ -116,17 +116,22 @@ class Interpreter:
     def may_start(self, step, ends, world):
         if step.previous:
             previous = self.steps[step.previous]
-            needed = named_phases(previous.condition)
+            needed = () if self.has_rules_2 else named_phases(previous.condition)
             if not self.may_start(previous, ends, world) or not all(
-                has_result(ends[each]) for each in needed
+                has_result(ends[name]) for name in needed
             ):
                 return False
-            if self.holds(previous.condition, ends, world, previous.name):
+            if self.decide(previous.condition, ends, world, previous.name) is not False:
                 return False
         if step.run_if_skipped:
             return True
         listed, read = self.listed(step), function_reads(step.condition)
         checked = getattr(step.condition, "checks", ())
+        # With the rules 2, only `found` of a stream still needs its phase.
+        is_compared = [name for name in listed if self.has_rules_2 and self.steps[name].kind != "monitor"]
+        tested = [leaf.phase for leaf in plain_tests(step.condition, self.steps)]
+        tested += [name for name in named_phases(step.condition) if name in is_compared]
+        negated = [name for name in negated_phases(step.condition, self.steps) if name not in is_compared]
 
         def has_alternative(name, among):
             return any(
@@ -137,16 +142,33 @@ class Interpreter:
             all(
                 ends[name] != SKIPPED or has_alternative(name, [*listed, *read])
                 for name in listed
-                if name not in [leaf.phase for leaf in plain_tests(step.condition, self.steps)]
-                or (self.has_rules_2 and name in step.after)
+                if name not in tested or (self.has_rules_2 and name in step.after)
             )
-            and all(has_result(ends[name]) for name in negated_phases(step.condition, self.steps))
+            and all(has_result(ends[name]) for name in negated)
             and all(
                 has_result(ends[name]) or has_alternative(name, checked)
                 for name in read
                 if name not in checked
             )
         )
+
+    def is_met(self, step, ends, world):
+        if self.has_rules_2 and self.is_guarded(step.name) and not step.run_if_skipped:
+            return self.decide(step.condition, ends, world, step.name) is True
+        return self.holds(step.condition, ends, world, step.name)
+
+    def decide(self, condition, ends, world, owner):
+        """Return True or False, or None if that depends on a phase without a result."""
+        match condition:
+            case Not(part):
+                return {True: False, False: True, None: None}[self.decide(part, ends, world, owner)]
+            case All(parts) | AnyOf(parts):
+                decisive = isinstance(condition, AnyOf)
+                answers = [self.decide(part, ends, world, owner) for part in parts]
+                return decisive if decisive in answers else None if None in answers else not decisive
+            case _ if hasattr(condition, "phase") and not has_result(ends[condition.phase]):
+                return None
+        return self.holds(condition, ends, world, owner)
 
     def holds(self, condition, ends, world, owner):
         match condition:

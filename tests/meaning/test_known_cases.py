@@ -26,6 +26,7 @@ from hourglass.errors import DefinitionError, HandlerError
 from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS, SHARED
 from hourglass.operations.project.shared_forwarders import suits_phases
 from hourglass.operations.review.offline import offline_findings
+from hourglass.testing.fakes.chain.chain import DELIVERIES
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
@@ -166,7 +167,10 @@ CASES = {
 @pytest.mark.parametrize(("kind", "phases", "expected"), CASES.values(), ids=CASES)
 @on_virtual_time
 async def test_operators_run_the_phases_that_python_would(rules, kind, phases, expected):
-    flow = load(phases, kind).flow
+    await check_paths(load(phases, kind).flow, expected)
+
+
+async def check_paths(flow, expected):
     written = [phase for phase in flow.phases[1:] if not phase.name.endswith("_condition")]
     async with memory_network(flow, weights=(1,)) as network:
         for number, names in expected.items():
@@ -174,6 +178,92 @@ async def test_operators_run_the_phases_that_python_would(rules, kind, phases, e
             assert (await settle(network, execution)).status is ExecutionStatus.COMPLETED
             ran = [each.name for each in written if network.status(execution, each.index).name == "COMPLETED"]
             assert ran == names.split()
+
+
+LATEST_CASES = {
+    "a compensation if either step has gone wrong": (
+        "second = when(n > 10); undo = when(any_of(not_(n > 10), not_(second > 1)))",
+        {5: "undo", 15: "second undo"},
+    ),
+    "the alternative to a test that the first phase has refuted": (
+        "second = when(n > 10); done = when(all_of(n > 10, second > 0)); undo = otherwise(done)",
+        {5: "undo", 15: "second done"},
+    ),
+    "no arm without the tested result": (
+        "second = when(n > 10); done = when(second > 0); undo = otherwise(done); odd = when(not_(second > 0))",
+        {5: "", 15: "second done"},
+    ),
+    "a function that builds a condition on results": (
+        "act = when(lambda ctx: result_above(n, 10)); rest = otherwise(act)",
+        {15: "act", 5: "rest"},
+    ),
+    "a join after cases that functions choose": (
+        (
+            "one = when(lambda ctx: ctx.result(n) == 1); two = otherwise(one, when=lambda ctx: ctx.result(n) == 2); "
+            "last = join([one, two])"
+        ),
+        {1: "one last", 2: "two last", 3: ""},
+    ),
+}
+
+
+@pytest.mark.parametrize(("phases", "expected"), LATEST_CASES.values(), ids=LATEST_CASES)
+@on_virtual_time
+async def test_operators_run_the_phases_that_python_would_by_the_latest_rules(latest_rules, phases, expected):
+    await check_paths(load(phases).flow, expected)
+
+
+def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
+    with pytest.raises(DefinitionError, match="'never' could never run"):
+        load("never = conditional(when=all_of(n < 5, n >= 2**255), timeout=60)", "Uint256").flow.compile()
+
+
+@pytest.mark.parametrize(
+    ("phases", "remedy"),
+    [
+        (
+            (
+                "one = when(lambda ctx: ctx.result(n) == 1); two = when(lambda ctx: ctx.result(n) == 2); "
+                "last = join([one, two])"
+            ),
+            "write the later branch as `otherwise",
+        ),
+        (
+            "second = when(n > 10); undo = when(lambda ctx: ctx.result(n) < 5 or ctx.result(second) < 1)",
+            r"check `ctx.has_result\(second\)`",
+        ),
+    ],
+)
+def test_a_function_that_would_silently_skip_a_phase_is_refused(latest_rules, phases, remedy):
+    with pytest.raises(DefinitionError, match=remedy):
+        load(phases).flow.compile()
+
+
+def test_a_comparison_with_a_string_is_refused_with_the_spelling_that_works(rules):
+    with pytest.raises(DefinitionError, match=r"only with numbers, not with 'high'.*when\(lambda ctx"):
+        load("act = when(result_equals(n, 'high'))")
+
+
+@pytest.mark.parametrize(
+    ("phases", "warnings"),
+    [
+        (
+            "second = when(n > 10); undo = when(lambda ctx: not ctx.has_result(second), after=[second])",
+            {"always_has_result"},
+        ),
+        ("second = when(n > 10); undo = when(lambda ctx: not ctx.has_result(second))", set()),
+        (
+            "one = when(lambda ctx: ctx.result(n) == 1); rest = otherwise(one); last = join([one, rest])",
+            set(),
+        ),
+        (
+            "first = when(PAID, timeout=600); last = when(PAID, after=[first], timeout=600)",
+            {"misses_early_event"},
+        ),
+    ],
+)
+def test_validate_warns_only_of_a_check_or_a_wait_that_can_mislead(latest_rules, phases, warnings):
+    assert list_findings(load(phases).flow) == warnings
 
 
 def test_a_comparison_of_two_results_is_refused_with_the_spelling_that_works(rules):
@@ -308,6 +398,25 @@ async def test_a_wait_ignores_an_event_from_before_its_execution(latest_rules, b
         assert await network.result(execution, answer) == 2
 
 
+@on_virtual_time
+async def test_a_mock_contract_may_have_the_address_that_the_in_memory_chain_uses_for_deliveries(
+    latest_rules,
+):
+    flow, desk = (
+        Workflow("flow", operator_set=1, threshold="66.67%"),
+        contract(DELIVERIES, abi="event Done();"),
+    )
+
+    @flow.when(chain_event(desk, desk.Done), timeout="10m")
+    async def done(ctx: Context) -> int:
+        return 1
+
+    async with memory_network(flow) as network:
+        execution = await network.execute()
+        network.log(desk, desk.Done)
+        assert await network.result(execution, done) == 1
+
+
 @pytest.mark.parametrize(
     ("approved_after_s", "called"), [(0, "release"), (1_800, "release"), (None, "reject")], ids=str
 )
@@ -343,6 +452,14 @@ async def test_the_guide_acts_on_an_approval_or_else_after_an_hour(latest_rules,
         (
             "spare = conditional(when=PAID, timeout=60); first = immediate(on_failure=spare, timeout=60)",
             False,
+        ),
+        (
+            """first = when(lambda ctx: chain_event(ctx.payload, "Paid(uint256)"), timeout=60)""",
+            False,
+        ),
+        (
+            """first = when(lambda ctx: chain_event(ctx.payload, "Shipped(uint256)"), timeout=60)""",
+            True,
         ),
         ("first = when(lambda ctx: at_time(int(ctx.payload)), timeout=60)", True),
     ],

@@ -114,6 +114,8 @@ class Stated:
     """The same without that rewriting."""
     after: tuple[str, ...] = ()
     """The names of the phases in `after` and in the condition."""
+    is_three_valued: bool = False
+    """True if a test of a phase without a result is neither true nor false, as with the rules 2."""
     insisted: tuple[str, ...] = ()
     """The names of the phases in `after` that it needs even if the condition tests them, as with the rules 2."""
     required: tuple[str, ...] = ()

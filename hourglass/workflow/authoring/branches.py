@@ -181,7 +181,12 @@ class BranchPhases(ConditionalPhases):
         reads_at: Phase[Any] | None = None,
     ) -> Phase[Any]:
         where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
-        if callable(when) and timeout is None and not Reach.of(when).builds_condition:
+        if (
+            callable(when)
+            and timeout is None
+            and not isinstance(when, NonEmptyResult)
+            and not Reach.of(when).may_wait
+        ):
             when = self._add_test(handler, when, previous, operator_set, threshold, common)
         is_else = when is None and previous is not None
         given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]

@@ -7,6 +7,7 @@ from typing import Any
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases
 from hourglass.workflow.authoring.triggers import declared_type, describe_function_remedy, number_range
+from hourglass.workflow.conditions.forms import without_negated_comparisons
 from hourglass.workflow.conditions.outcomes import MIN_VALUE, NO_WORD
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_VALUE,
@@ -36,6 +37,13 @@ def stored_range(phase: Phase[Any]) -> tuple[int, int]:
     if is_uint256(phase):
         return MIN_VALUE, MAX_VALUE
     return number_range(phase.result_type) or (MIN_VALUE, NO_WORD)
+
+
+def read_condition(condition: Condition, phase: Phase[Any], is_guarded: bool, phases: Phases) -> Condition:
+    """Return the condition that the state machine must evaluate for the one that the author gave this phase."""
+    if is_guarded and phase._stated.is_three_valued and not phase.settings.run_if_skipped:
+        condition = without_negated_comparisons(condition)
+    return with_unsigned_order(condition, phases)
 
 
 def with_unsigned_order(condition: Condition, phases: Phases) -> Condition:

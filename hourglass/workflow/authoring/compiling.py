@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
-from hourglass.workflow.authoring.comparisons import find_misread_comparisons, with_unsigned_order
+from hourglass.workflow.authoring.comparisons import find_misread_comparisons, read_condition
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
@@ -150,7 +150,7 @@ def read_computed_condition(given: Any, phase: Phase[Any], phases: Sequence[Phas
     condition = to_condition(given)
     for text in find_misread_comparisons(phase, condition, phases) if rules >= Rules.CHECKED else ():
         raise DefinitionError(f"phase {phase.name!r}: {text}")
-    return with_unsigned_order(condition, phases)
+    return read_condition(condition, phase, phase._branch is not None, phases)
 
 
 def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: WorkflowDefinition) -> Condition:

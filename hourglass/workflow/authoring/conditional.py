@@ -169,14 +169,15 @@ class ConditionalPhases(PhaseGraph):
         if options.watch is None and not base_phase.settings.after and any(map(needs_offchain_data, leaves)):
             named = []  # a derived dependency must not become the watched value
         is_too_long = is_branch and self._rules is not Rules.AS_PUBLISHED and _is_too_long(condition)
-        insisted = list_names(base_phase.settings.after) if self._rules >= Rules.CHECKED else ()
+        is_checked = self._rules >= Rules.CHECKED
+        insisted = list_names(base_phase.settings.after) if is_checked else ()
         return replace(
             with_dependencies(base_phase, [*sources, *named]),
             metadata=require_metadata_bytes(options.metadata, where),
             watch=options.watch,
             trigger_condition=_encode(Always() if is_too_long else condition, where),
             when=in_code,
-            _stated=Stated(written, written, insisted=insisted),
+            _stated=Stated(written, written, is_three_valued=is_checked, insisted=insisted),
             _is_corrected=is_too_long and self._rules is Rules.UNSTATED,
             _filter_doubts=tuple(
                 leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt

@@ -1,15 +1,30 @@
 """Decides which waits see the events that came before their phase started."""
 
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.triggers import NonEmptyResult
-from hourglass.workflow.conditions.trigger_conditions import ANY_TOPIC, ChainEvent
+from hourglass.workflow.conditions.trigger_conditions import ANY_TOPIC
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
+from hourglass.workflow.identifiers import Address
+
+
+class AwaitedLogs(NamedTuple):
+    """What is known of the logs that end a wait. A function chooses the emitter and the filters at run time."""
+
+    emitter: Address | None = None
+    topics: tuple[bytes, ...] = ()
+
+    def overlaps(self, other: "AwaitedLogs") -> bool:
+        """Return True if one log could be among both."""
+        if None not in (self.emitter, other.emitter) and self.emitter != other.emitter:
+            return False
+        pairs = zip(self.topics, other.topics, strict=False)
+        return all(own == theirs or ANY_TOPIC in (own, theirs) for own, theirs in pairs)
 
 
 def with_earlier_events(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
@@ -26,16 +41,18 @@ def find_rival_wait(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
     own = awaited_events(phase)
     earlier = (member for other in list_ancestors(phase, phases) for member in with_fallbacks(other, phases))
     for other in earlier:
-        if any(_may_match_the_same_log(event, rival) for rival in awaited_events(other) for event in own):
+        if any(event.overlaps(rival) for rival in awaited_events(other) for event in own):
             return other
     return None
 
 
-def awaited_events(phase: Phase[Any]) -> list[ChainEvent | None]:
-    """Return the events that a phase waits for. None stands for one that a function chooses."""
+def awaited_events(phase: Phase[Any]) -> list[AwaitedLogs]:
+    """Return the logs that a phase may wait for."""
     if phase.when is not None and not isinstance(phase.when, FixedCondition | NonEmptyResult):
-        return [None] if Reach.of(phase.when).may_await_event else []
-    return [] if phase._stated.condition is None else list(chain_events(phase._stated.condition))
+        topics = Reach.of(phase.when).list_awaited_topics()
+        return [AwaitedLogs()] if topics is None else [AwaitedLogs(None, (topic,)) for topic in topics]
+    events = () if phase._stated.condition is None else chain_events(phase._stated.condition)
+    return [AwaitedLogs(event.emitter, event.topics) for event in events]
 
 
 def list_ancestors(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
@@ -46,12 +63,3 @@ def list_ancestors(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
             earlier for earlier in resolve_phases(other.settings.after, phases) if earlier not in ancestors
         ]
     return ancestors
-
-
-def _may_match_the_same_log(first: ChainEvent | None, second: ChainEvent | None) -> bool:
-    if first is None or second is None:
-        return True
-    pairs = zip(first.topics, second.topics, strict=False)
-    return first.emitter == second.emitter and all(
-        topic == other or ANY_TOPIC in (topic, other) for topic, other in pairs
-    )

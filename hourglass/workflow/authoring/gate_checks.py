@@ -2,18 +2,18 @@
 
 from collections.abc import Iterator
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring import published_gates
-from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
-from hourglass.workflow.authoring.comparisons import find_misread_comparisons, is_uint256
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.comparisons import find_misread_comparisons
 from hourglass.workflow.authoring.earlier_events import find_rival_wait
+from hourglass.workflow.authoring.faults import Fault
+from hourglass.workflow.authoring.function_checks import find_function_faults, has_misread_function
 from hourglass.workflow.authoring.gates import NEVER_RUNS, follows_guarded_phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
-from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import Requirements, can_be_skipped, known_condition
-from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold
 from hourglass.workflow.conditions.trigger_rules import approvers
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
@@ -22,16 +22,6 @@ from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.rules import Rules
 
 DELIVERING = "deliver its result"
-
-
-class Fault(NamedTuple):
-    """A reason to refuse a workflow."""
-
-    phase: Phase[Any]
-    rule: str
-    text: str
-    is_new: bool = False
-    """True if release 0.9.0 has no such check, so that only the rules 2 refuse the workflow."""
 
 
 def check_gates(phases: Phases, rules: Rules) -> None:
@@ -64,14 +54,6 @@ def is_corrected(phases: Phases) -> bool:
     return False
 
 
-def has_misread_function(phase: Phase[Any]) -> bool:
-    """Return True if release 0.9.0 would refuse the bool that the condition's function returns, or misread a test."""
-    if phase.when is None or isinstance(phase.when, FixedCondition | NonEmptyResult):
-        return False
-    reach = Reach.of(phase.when)
-    return not reach.builds_condition or any(map(is_uint256, reach.tested_phases))
-
-
 def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
     """Yield the faults of a workflow whose definition is valid."""
     if not any(phase.trigger_condition for phase in phases):
@@ -90,7 +72,7 @@ def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
             text = "an `otherwise` or its branch cannot be a fallback: use another phase."
             yield Fault(phase, "alternative_as_fallback", f"phase {phase.name!r}: {text}")
         yield from _find_unmet_requirements(phase, requirements, rules)
-        yield from _find_function_faults(phase, phases)
+        yield from find_function_faults(phase, requirements)
         if phase.metadata.endswith(EARLIER_EVENTS_MARKER) and (rival := find_rival_wait(phase, phases)):
             text = f"one event could end both its wait and that of {rival.name!r}: define {rival.name!r} before it."
             yield Fault(phase, "shared_event", f"phase {phase.name!r}: {text}")
@@ -98,26 +80,6 @@ def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
             yield Fault(phase, "misread_comparison", f"phase {phase.name!r}: {text}", is_new=True)
         if requirements.outcomes.runs(phase.index) is FALSE:
             yield Fault(phase, "never_runs", f"phase {phase.name!r} {NEVER_RUNS}", is_new=True)
-
-
-def _find_function_faults(phase: Phase[Any], phases: Phases) -> Iterator[Fault]:
-    """Check a condition's function, now that its module has defined all helpers."""
-    if phase._stated.test is not None:
-        required, checked = Reach.of(phase._stated.test).split_phases(phases[: phase.index])
-        listed = resolve_phases(phase.settings.after, phases)
-        for other in (named for named in (*required, *checked) if named not in listed):
-            text = f"it reads {other.name!r} through a helper that is defined later: move that helper above the branch."
-            yield Fault(phase, "not_in_after", f"phase {phase.name!r}: {text}")
-    elif (
-        phase.when is not None
-        and not (reach := Reach.of(phase.when)).builds_condition
-        and reach.uses_name("chain")
-    ):
-        text = (
-            "its function returns a bool, which is computed once, so it would not wait for the chain to change: return "
-            "a condition, such as `call_returns_true(…)` or `at_time(…)`."
-        )
-        yield Fault(phase, "evaluated_once", f"phase {phase.name!r}: {text}", is_new=True)
 
 
 def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rules: Rules) -> Iterator[Fault]:

@@ -12,7 +12,7 @@ from typing import Any
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring import published_gates
 from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
-from hourglass.workflow.authoring.comparisons import with_unsigned_order
+from hourglass.workflow.authoring.comparisons import read_condition
 from hourglass.workflow.authoring.decisions import build_decision, returned_true
 from hourglass.workflow.authoring.named_phases import results_used_by, split_named_phases
 from hourglass.workflow.authoring.phase_lists import Phases, list_names, resolve_phases, with_dependencies
@@ -61,7 +61,7 @@ def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[An
     if rules is not Rules.UNSTATED:
         return _place(stated, earlier, is_guarded)
     kept = None
-    if not any(other._is_corrected for other in (*earlier, stated)):
+    if not any(other._is_corrected for other in (*earlier, stated)) and not _has_new_spelling(phase):
         with suppress(DefinitionError):
             kept = replace(published_gates.add_gates(phase, earlier), _stated=stated._stated)
     try:
@@ -85,7 +85,7 @@ def follows_guarded_phase(phase: Phase[Any], phases: Phases, rules: Rules) -> bo
 def _with_stated_needs(phase: Phase[Any], earlier: Phases, is_guarded: bool, rules: Rules) -> Phase[Any]:
     stated = phase._stated
     if stated.condition is not None:
-        stated = replace(stated, condition=with_unsigned_order(stated.condition, earlier))
+        stated = replace(stated, condition=read_condition(stated.condition, phase, is_guarded, earlier))
     if isinstance(phase.when, NonEmptyResult):
         stated = replace(stated, required=list_names(earlier[phase.when.phase_index :][:1]))
     elif phase.when is not None and is_guarded:
@@ -109,7 +109,7 @@ def _has_new_spelling(phase: Phase[Any]) -> bool:
 def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:
     """Return True if the phase that release 0.9.0 compiles runs in the same executions as the right one."""
     *decisions, right = placed
-    if _has_new_spelling(right) or bool(kept._branch) != bool(right._branch):
+    if bool(kept._branch) != bool(right._branch):
         return False
     # The stated condition has been rewritten, but release 0.9.0 evaluates the author's own.
     published = known_condition(replace(kept, _stated=replace(kept._stated, condition=kept._stated.written)))

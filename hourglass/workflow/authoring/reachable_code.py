@@ -7,15 +7,20 @@ import dis
 import inspect
 import sys
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
-from types import FunctionType, SimpleNamespace
+from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any
 
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.named_phases import UNDEFINED, Use, code_names, list_uses
-from hourglass.workflow.conditions.trigger_conditions import ChainEvent, Condition, leaves_of
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_rules import chain_events
+from hourglass.workflow.conditions.waiting import is_left_to_operators
+from hourglass.workflow.encoding.abi_signatures import EventSignature, parse_event_signature
+from hourglass.workflow.encoding.calls import Contract
 
 MAX_VALUES = 10_000
 """The search ends after this many values, which only a library's code or a large table reaches."""
@@ -87,9 +92,51 @@ class Reach:
         return bool(self.tested_phases) and not may_only_read
 
     @property
-    def may_await_event(self) -> bool:
-        """False only if no `chain_event` can come from the code."""
-        return not self.is_known or any(_gives_event(use.value) for use in self.uses)
+    def may_wait(self) -> bool:
+        """True if the code may build a condition that earlier results do not decide."""
+        return not self.functions or any(_is_wait(use.value) for use in self.uses)
+
+    @property
+    def may_short_circuit(self) -> bool:
+        """True if the code may return without evaluating all of its expressions."""
+        codes = (code for function in self.functions for code in _with_nested(function.__code__))
+        has_jump = any(
+            "JUMP" in step.opname and "_IF_" in step.opname
+            for code in codes
+            for step in dis.get_instructions(code)
+        )
+        return has_jump or self.uses_name("any") or self.uses_name("all")
+
+    def list_awaited_topics(self) -> list[bytes] | None:
+        """Return the first topic of each event that the code may wait for, or None if it may be any event."""
+        if not self.is_known:
+            return None
+        conditions = (use.value for use in self.uses if isinstance(use.value, Condition))
+        topics = [event.topics[0] for condition in conditions for event in chain_events(condition)]
+        if not any(use.value is triggers.chain_event for use in self.uses):
+            return topics
+        named = [event.topic for event in self._list_named_events()]
+        return topics + named if named else None
+
+    def _list_named_events(self) -> Iterator[EventSignature]:
+        """Yield the events that the code names, except to decode one, as in `ctx.event.args(shop.Ordered)`."""
+        uses = [use for use in self.uses if use.method != "args"]
+        codes = [code for function in self.functions for code in _with_nested(function.__code__)]
+        decoded = {use.attribute for use in self.uses} - {use.attribute for use in uses}
+        names = {name for code in codes for name in code.co_names} - decoded
+        for value in (
+            *(use.value for use in uses),
+            *(constant for code in codes for constant in code.co_consts),
+        ):
+            members = (
+                [value[name] for name in value._abi.events if name in names]
+                if isinstance(value, Contract)
+                else [value]
+            )
+            for member in members:
+                if isinstance(member, EventSignature) or (isinstance(member, str) and "(" in member):
+                    with suppress(ValueError):
+                        yield parse_event_signature(member)
 
     @property
     def is_known(self) -> bool:
@@ -143,10 +190,16 @@ def _is_constructor(value: object) -> bool:
     return isinstance(value, FunctionType) and value.__module__ == triggers.__name__
 
 
-def _gives_event(value: object) -> bool:
+def _is_wait(value: object) -> bool:
     if isinstance(value, Condition):
-        return any(isinstance(leaf, ChainEvent) for leaf in leaves_of(value))
-    return value is triggers.chain_event
+        return is_left_to_operators(value)
+    name = getattr(value, "__name__", "") if _is_constructor(value) else "always"
+    return not name.startswith("result_") and name not in ("always", "found", "all_of", "any_of", "not_")
+
+
+def _with_nested(code: CodeType) -> list[CodeType]:
+    nested = (constant for constant in code.co_consts if isinstance(constant, CodeType))
+    return [code, *(inner for constant in nested for inner in _with_nested(constant))]
 
 
 def _is_opaque(value: object) -> bool:

@@ -6,7 +6,13 @@ from typing import Any, NamedTuple
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.comparisons import stored_range
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
-from hourglass.workflow.conditions.forms import conjuncts, join_any, opposite, tested_phases
+from hourglass.workflow.conditions.forms import (
+    conjuncts,
+    join_any,
+    opposite,
+    tested_phases,
+    without_negated_comparisons,
+)
 from hourglass.workflow.conditions.formulas import Formula, any_holds
 from hourglass.workflow.conditions.outcomes import Outcomes, Step
 from hourglass.workflow.conditions.trigger_conditions import Condition, HasResult
@@ -55,16 +61,29 @@ class Requirements:
 
     def of(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield everything that a guarded phase needs, apart from its own condition."""
-        if phase._branch and (previous := phase._branch.previous) and (test := previous._stated.condition):
-            yield from self.of(previous)
-            yield from map(self._has_value, sorted(set.union(*tested_phases([test]))))
-            for term in conjuncts(opposite(test)):
-                yield Requirement(self.outcomes.must_hold(term), term)
+        yield from self.inherited_by(phase)
         if not phase.settings.run_if_skipped:
             yield from self.gates_of(phase)
 
+    def inherited_by(self, phase: Phase[Any]) -> Iterator[Requirement]:
+        """Yield what an `otherwise` needs: all that the branch before it does, and that its condition is false."""
+        if phase._branch and (previous := phase._branch.previous) and (test := previous._stated.condition):
+            yield from self.of(previous)
+            refuted, needed = opposite(test), set.union(*tested_phases([test]))
+            if previous._stated.is_three_valued:
+                refuted = without_negated_comparisons(refuted)
+                _, needed = tested_phases([refuted])
+            yield from map(self._has_value, sorted(needed))
+            for term in conjuncts(refuted):
+                yield Requirement(self.outcomes.must_hold(term), term)
+
     def gates_of(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield what the phase needs from the phases that it names, whether or not it is skipped without that."""
+        yield from self.needs_of_listed(phase)
+        yield from self.needs_of_function(phase)
+
+    def needs_of_listed(self, phase: Phase[Any]) -> Iterator[Requirement]:
+        """Yield what the phase needs from the phases in its `after` and in its condition."""
         stated, outcomes = phase._stated, self.outcomes
         listed, required, checked = map(self.indices, (stated.after, stated.required, stated.checked))
         tested, negated = tested_phases([stated.condition])
@@ -78,7 +97,11 @@ class Requirements:
                 yield Requirement(holds, join_any(map(HasResult, either)), gate)
         # A negated test would hold without a value.
         yield from (self._has_value(index) for index in sorted(negated) if index < len(self.phases))
-        for index in required:
+
+    def needs_of_function(self, phase: Phase[Any]) -> Iterator[Requirement]:
+        """Yield the results without which the condition's function does not run."""
+        outcomes, checked = self.outcomes, self.indices(phase._stated.checked)
+        for index in self.indices(phase._stated.required):
             others = self._excluding(index, checked)
             holds = outcomes[index].has_value | any_holds(~outcomes[other].is_skipped for other in others)
             yield Requirement(holds, join_any(map(HasResult, (index, *others))), index)

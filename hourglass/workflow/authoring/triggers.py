@@ -543,7 +543,10 @@ def any_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
 
 
 def not_(condition: Condition | PhaseReference[bool]) -> Condition:
-    """Negate a condition. The negation also holds while the inner condition is still waiting for its data.
+    """Negate a condition.
+
+    In a branch, a test of a phase without a result holds neither way. Any other negation also holds while the inner
+    condition is still waiting for its data.
 
     Args:
         condition: A condition or a `bool` phase.
@@ -631,6 +634,11 @@ def _result_condition(
             f"the state machine compares a result only with a constant, not with phase {value.name!r}: give `when` a "
             f"function that returns a bool, as in `when(lambda ctx: ctx.result({getattr(phase, 'name', '…')}) >= "
             f"ctx.result({value.name}))`."
+        )
+    if isinstance(phase, PhaseReference) and isinstance(value, str | bytes):
+        raise TriggerError(
+            f"the state machine compares {phase.name!r} only with numbers, not with {value!r:.40}: "
+            f"{describe_function_remedy(phase.name)}. Chain further cases with `otherwise(…, when=…)`."
         )
     if isinstance(phase, PhaseReference) and phase.decimals is not None:
         # Zero is the same in every unit.

@@ -1,21 +1,32 @@
 """Takes conditions apart, and joins them."""
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHILDREN,
     AllOf,
     Always,
     AnyOf,
+    Comparison,
     Condition,
     HasResult,
     Not,
     ResultCompare,
     ResultDelivered,
+    alarm_phase_of,
 )
 from hourglass.workflow.identifiers import PhaseIndex
 
 NEVER = Not(Always())
+OPPOSITES = {
+    Comparison.EQUAL: Comparison.NOT_EQUAL,
+    Comparison.NOT_EQUAL: Comparison.EQUAL,
+    Comparison.LESS: Comparison.AT_LEAST,
+    Comparison.AT_LEAST: Comparison.LESS,
+    Comparison.GREATER: Comparison.AT_MOST,
+    Comparison.AT_MOST: Comparison.GREATER,
+}
 
 
 def conjuncts(condition: Condition | None) -> Iterator[Condition]:
@@ -38,6 +49,19 @@ def opposite(condition: Condition) -> Condition:
             return AllOf(tuple(map(opposite, parts)))
         case _:
             return Not(condition)
+
+
+def without_negated_comparisons(condition: Condition) -> Condition:
+    """Return the condition with each negated comparison turned into its opposite, which is false without a result."""
+    match condition:
+        case AllOf(parts) | AnyOf(parts):
+            return type(condition)(tuple(map(without_negated_comparisons, parts)))
+        case Not(AllOf() | AnyOf() | Not() as part):
+            return without_negated_comparisons(opposite(part))
+        case Not(ResultCompare() as test) if alarm_phase_of(condition) is None:
+            return replace(test, comparison=OPPOSITES[test.comparison])
+        case _:
+            return condition
 
 
 def join_all(conditions: Iterable[Condition]) -> Condition:

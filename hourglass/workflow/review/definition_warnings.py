@@ -17,6 +17,7 @@ from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.call_expiry import warn_of_expiry
 from hourglass.workflow.authoring.gate_checks import ignored_gates
 from hourglass.workflow.authoring.named_phases import names_used_by
+from hourglass.workflow.authoring.phase_lists import resolve_phases
 from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.stake_tolerance import ManipulationMethod, stake_tolerance
 from hourglass.workflow.authoring.triggers import NonEmptyResult
@@ -315,9 +316,12 @@ def _warn_unchecked_results(
         for index in phase_definition.dependencies
         if index not in guaranteed and _may_lack_result(definition, index)
     ]
-    if not optional:
+    tests = [other._stated.test for other in resolve_phases(phase.settings.after, workflow.phases)]
+    # The phases that the compiler adds have no result for the author's code to read.
+    optional = [index for index in optional if not _is_added_by_compiler(workflow.phases[index])]
+    if not optional or phase._returns is not None:
         return
-    code = (phase.handler, phase.watch, phase.when)
+    code = (phase.handler, phase.watch, phase.when, *tests)
     names = set().union(*(names_used_by(function) for function in code if function is not None))
     if RESULT_METHOD in names and not names & RESULT_GUARD_NAMES:
         listed = ", ".join(repr(workflow.phases[index].name) for index in optional)
@@ -325,6 +329,10 @@ def _warn_unchecked_results(
             f"{listed} may end without a result, but its handler never calls `has_result`: it would "
             "fail on every operator."
         )
+
+
+def _is_added_by_compiler(phase: Phase[Any]) -> bool:
+    return phase._returns is not None or phase._stated.test is not None
 
 
 def _warn_ignored_gates(

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase
-from hourglass.workflow.authoring.earlier_events import awaited_events, list_ancestors
+from hourglass.workflow.authoring.earlier_events import awaited_events, find_rival_wait, list_ancestors
 from hourglass.workflow.authoring.gate_checks import find_faults
 from hourglass.workflow.authoring.gates import follows_guarded_phase
 from hourglass.workflow.authoring.phase_lists import resolve_phases
@@ -30,6 +30,7 @@ def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
     for phase in workflow.phases:
         for rule, texts in (
             ("observes_after_skip", _warn_of_observation(phase, workflow)),
+            ("always_has_result", _warn_of_needless_check(phase, workflow)),
             ("misses_early_event", _warn_of_early_event(phase, workflow)),
         ):
             yield from (Finding(Severity.WARNING, rule, text, phase.index) for text in texts)
@@ -51,9 +52,33 @@ def _warn_of_observation(phase: Phase[Any], workflow: Workflow) -> Iterator[str]
         )
 
 
+def _warn_of_needless_check(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
+    """Warn about a function that asks for a result without which `after` has skipped its branch already."""
+    if phase._branch is None or phase.settings.run_if_skipped or not phase._stated.checked:
+        return
+    requirements = Requirements(workflow.phases)
+    outcomes, checked = requirements.outcomes, requirements.indices(phase._stated.checked)
+    possible = outcomes.reaches(requirements.indices(phase.settings.after))
+    for need in requirements.needs_of_listed(phase):
+        if need.gate is None or need.gate not in checked or possible.implies(need.holds):
+            continue
+        if (possible & need.holds).implies(outcomes[need.gate].has_value):
+            name = workflow.phases[need.gate].name
+            yield (
+                f"`ctx.has_result({name})` is always true in its condition, because `after` skips it with {name!r}. To "
+                "act on that skip, remove the phase from `after`, or use `otherwise`."
+            )
+
+
 def _warn_of_early_event(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
     """Warn about a wait that starts only some phases after the request that it may be waiting to see answered."""
     if phase.trigger_mode is TriggerMode.SOURCE or phase.metadata.endswith(EARLIER_EVENTS_MARKER):
+        return
+    if workflow._rules >= Rules.CHECKED and (rival := find_rival_wait(phase, workflow.phases)) is not None:
+        yield (
+            f"It may wait for the same event as {rival.name!r}, so it sees only the events since its own start, and "
+            "misses one that comes between the two waits. Wait for a state that stays true, with `call_returns_true`."
+        )
         return
     listed = resolve_phases(phase.settings.after, workflow.phases) if awaited_events(phase) else []
     earlier = (ancestor for other in listed for ancestor in list_ancestors(other, workflow.phases))

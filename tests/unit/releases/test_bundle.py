@@ -218,7 +218,7 @@ def test_newer_rules_ask_for_an_upgrade() -> None:
 @pytest.mark.parametrize(
     "changes",
     [{"format": 3}, {"format": 2, "rules": 2}, {"rules": 1}]
-    + [{"format": 3, "rules": rules} for rules in (1, 0, -1, True, "2", 2.0, None, [2])],
+    + [{"format": 3, "rules": rules} for rules in (0, -1, True, "2", 2.0, None, [2])],
 )
 def test_only_format_3_has_rules_and_they_have_one_spelling(changes) -> None:
     assert rejection(archive(manifest=edited(**changes))).reason is Reason.MANIFEST_INVALID

@@ -516,12 +516,12 @@ class MemoryChain(MockStateReads):
         return contract.at(block.number) if isinstance(contract, StubContract) else contract
 
     def _block_logs(self, block: MinedBlock, emitter: Address) -> list[ChainLog]:
+        own = [log for log in block.logs if log.emitter == emitter]
         if emitter == self.state_machine:
-            own = [log for log in block.logs if log.emitter == emitter]
             return [*(raw_log(emitter, logged) for logged in block.events), *own]
         if emitter == DELIVERIES:
-            return [raw_delivery_log(emitter, logged) for logged in block.deliveries]
-        return [log for log in block.logs if log.emitter == emitter]
+            return [*(raw_delivery_log(emitter, logged) for logged in block.deliveries), *own]
+        return own
 
     @property
     def _visible_head(self) -> MinedBlock:

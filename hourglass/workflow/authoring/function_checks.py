@@ -1,0 +1,132 @@
+"""Checks the functions that serve as conditions, whose outcome the compiler cannot work out."""
+
+from collections.abc import Iterator
+from itertools import combinations
+from typing import Any
+
+from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When
+from hourglass.workflow.authoring.comparisons import is_uint256
+from hourglass.workflow.authoring.faults import Fault
+from hourglass.workflow.authoring.phase_lists import resolve_phases
+from hourglass.workflow.authoring.reachable_code import Reach
+from hourglass.workflow.authoring.requirements import Requirements
+from hourglass.workflow.authoring.triggers import NonEmptyResult
+from hourglass.workflow.conditions.forms import tested_phases
+from hourglass.workflow.conditions.formulas import FALSE, all_hold, any_holds
+from hourglass.workflow.identifiers import PhaseIndex
+
+
+def find_function_faults(phase: Phase[Any], requirements: Requirements) -> Iterator[Fault]:
+    """Yield the faults of the phase's function and of its join, now that the module has defined all helpers."""
+    checks = {
+        "not_in_after": _find_late_helpers,
+        "evaluated_once": _find_polling,
+        "short_circuit": _find_short_circuits,
+        "ambiguous_join": _find_ambiguous_joins,
+    }
+    for rule, check in checks.items():
+        for text in check(phase, requirements):
+            yield Fault(phase, rule, f"phase {phase.name!r}: {text}", is_new=check is not _find_late_helpers)
+
+
+def has_misread_function(phase: Phase[Any]) -> bool:
+    """Return True if release 0.9.0 would refuse the bool that the condition's function returns, or misread a test."""
+    if (function := _find_function(phase)) is None:
+        return False
+    reach = Reach.of(function)
+    return not reach.builds_condition or any(map(is_uint256, reach.tested_phases))
+
+
+def find_test(phase: Phase[Any]) -> When | None:
+    """Return the function that decides the phase from earlier results alone, if it has one."""
+    function = _find_function(phase)
+    return phase._stated.test or (None if function is None or Reach.of(function).may_wait else function)
+
+
+def _find_function(phase: Phase[Any]) -> When | None:
+    return None if isinstance(phase.when, FixedCondition | NonEmptyResult) else phase.when
+
+
+def _find_late_helpers(phase: Phase[Any], requirements: Requirements) -> Iterator[str]:
+    if phase._stated.test is not None:
+        required, checked = Reach.of(phase._stated.test).split_phases(requirements.phases[: phase.index])
+        listed = resolve_phases(phase.settings.after, requirements.phases)
+        for other in (named for named in (*required, *checked) if named not in listed):
+            yield f"it reads {other.name!r} through a helper that is defined later: move that helper above the branch."
+
+
+def _find_polling(phase: Phase[Any], _requirements: Requirements) -> Iterator[str]:
+    if (function := _find_function(phase)) is None:
+        return
+    if not (reach := Reach.of(function)).builds_condition and reach.uses_name("chain"):
+        yield (
+            "its function returns a bool, which is computed once, so it would not wait for the chain to change: return "
+            "a condition, such as `call_returns_true(…)` or `at_time(…)`."
+        )
+
+
+def _find_short_circuits(phase: Phase[Any], requirements: Requirements) -> Iterator[str]:
+    """Find a phase whose skip stops the function, although Python might not have needed its result."""
+    stated, outcomes = phase._stated, requirements.outcomes
+    named = requirements.indices((*stated.required, *stated.checked))
+    function = find_test(phase)
+    if (
+        len(named) < 2
+        or phase.settings.run_if_skipped
+        or function is None
+        or not Reach.of(function).may_short_circuit
+    ):
+        return
+    read = list(requirements.needs_of_function(phase))
+    others = (
+        need.holds for need in (*requirements.inherited_by(phase), *requirements.needs_of_listed(phase))
+    )
+    possible = outcomes.reaches(requirements.indices(phase.settings.after)) & all_hold(others)
+    possible &= any_holds(outcomes[index].has_value for index in named)
+    for need in read:
+        if need.gate is not None and possible & ~need.holds is not FALSE:
+            name = requirements.phases[need.gate].name
+            yield (
+                f"its function would not run at all while {name!r} has no result, even where Python needs only the "
+                f"other results: check `ctx.has_result({name})` in it. To need that phase, list it in `after`."
+            )
+
+
+def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iterator[str]:
+    """Find two branches that the phase needs together, although a function may never let both run."""
+    if phase._branch is None or phase.settings.run_if_skipped:
+        return
+    outcomes, phases = requirements.outcomes, requirements.phases
+    needed = [need.gate for need in requirements.needs_of_listed(phase) if need.gate is not None]
+    for first, second in combinations(needed, 2):
+        if outcomes.exclude_each_other(first, second):
+            continue
+        own, theirs = set(outcomes.ancestors([first])), set(outcomes.ancestors([second]))
+        left, right = (
+            _list_tests(first, own - theirs, requirements),
+            _list_tests(second, theirs - own, requirements),
+        )
+        for subject in sorted(left.keys() & right.keys()):
+            if left[subject] or right[subject]:
+                yield (
+                    f"it would run only after both {phases[first].name!r} and {phases[second].name!r}, but their "
+                    f"conditions test {phases[subject].name!r} with a function, and may exclude each other. To run "
+                    "after either, write the later branch as `otherwise(…, when=…)`. To run after both, list the "
+                    "earlier branch in the `after` of the later one."
+                )
+
+
+def _list_tests(
+    index: PhaseIndex, among: set[PhaseIndex], requirements: Requirements
+) -> dict[PhaseIndex, bool]:
+    """Return the phases whose results decide whether this phase runs, each with whether a function tests it."""
+    outcomes, tests = requirements.outcomes, dict[PhaseIndex, bool]()
+    for phase in (requirements.phases[other] for other in among):
+        if phase._branch is None or not outcomes.is_taken(index).implies(outcomes.is_taken(phase.index)):
+            continue
+        if find_test(phase) is not None:
+            tests |= dict.fromkeys(
+                requirements.indices((*phase._stated.required, *phase._stated.checked)), True
+            )
+        tests = dict.fromkeys(set.union(*tested_phases([phase._stated.condition])), False) | tests
+    return tests
