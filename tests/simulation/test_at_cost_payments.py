@@ -105,6 +105,16 @@ def test_an_aggregator_that_waits_for_confirmations_corrects_false_absences(
     assert outcome.counts.corrections == 1
 
 
+def test_an_absent_operator_earns_nothing_for_ticks_before_the_aggregators_find_the_first_vault(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # With confirmations, the first search ends before the vault's block, and the next comes a minute later.
+    script, settings = SCRIPT._replace(has_absentee=True), (("aggregator.chain.confirmations", 3),)
+    outcome = play(monkeypatch, script, frozenset({FaultKind.OPERATOR_LIES}), settings=settings)
+    assert outcome.ok, outcome.violations
+    assert outcome.counts.payouts == 1
+
+
 @pytest.mark.parametrize("operator_set", [BN254_SET, ECDSA_SET])
 def test_an_absent_operator_earns_nothing_although_the_aggregators_restart(
     operator_set: int, monkeypatch: pytest.MonkeyPatch

@@ -62,7 +62,7 @@ class VaultJobs:
         watch = VaultWatch(attendance=Attendance(records, chain, dependencies, find_session), **common)
         recounts = RecountWork(
             watch=watch,
-            recorder=TickRecorder(records, dependencies),
+            recorder=TickRecorder(records, dependencies, searched_until=lambda: watch.searched_until),
             find_session=find_session,
             send=send,
             ticking=ticking,

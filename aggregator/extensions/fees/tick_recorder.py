@@ -1,6 +1,7 @@
 """Records the certified ticks of all streams, and who signed them."""
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from aggregator.attempt.events import Decision
@@ -40,6 +41,8 @@ class TickRecorder:
     dependencies: SessionDependencies
     watching_since: int = 2**63
     """The chain time at which this process began to follow the chain."""
+    searched_until: Callable[[], int] = lambda: 0
+    """Returns the chain time up to which this process has searched for vaults."""
     opened: Signal[[StreamRecord]] = field(default_factory=Signal)
     _live: dict[ObservationSlot, LiveStream] = field(default_factory=dict)
     _slots: dict[StreamId, ObservationSlot] = field(default_factory=dict)
@@ -87,8 +90,8 @@ class TickRecorder:
         signed = slot.tick, slot.round, decision.result, decision.certificate.encode()
         live.record.add_proof(Proof(slot.tick, count, signed), self.watching_since)
         self.records.has_changed = True
-        # A network that has never had an `AtCostVault` spends no pairings here.
-        if not self.records.origin:
+        # A network that has never had an `AtCostVault` spends no pairings here, once a search has shown that.
+        if not self.records.origin and self.searched_until() >= terms.started_at:
             return
         live.recent.add_decision(decision, loop_time())
         self._waiting[terms.slot] = live

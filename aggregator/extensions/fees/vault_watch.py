@@ -76,6 +76,8 @@ class VaultWatch(VaultWork[VaultItem]):
     refund_found: Signal[[Vault, ExecutionId]] = field(default_factory=Signal)
     report_found: Signal[[Vault, AbsenceReport, BlockNumber]] = field(default_factory=Signal)
     searched_to: BlockNumber | None = None
+    searched_until: int = 0
+    """The chain time of the last block that was searched for vaults."""
     _followed: Block | None = None
     _earlier_vaults: set[Address] = field(default_factory=set)
     _search: VaultItem = field(default_factory=VaultItem)
@@ -130,6 +132,7 @@ class VaultWatch(VaultWork[VaultItem]):
                 raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {last.number}.")
             self._apply_rewind()
             await self._find_vaults(last.number)
+            self.searched_until = last.timestamp
             countable = self.attendance.countable_to(last.number)
             for vault in self.vaults.values():
                 if vault.searched_to is None:
