@@ -450,6 +450,8 @@ async def run_payouts(world: SimulatedNetwork) -> None:
         if vault.open_reports():
             await _skip(seconds)
             await _wait_for_aggregators(vault.open_reports)
+    # A late recount can have made a pool worth its payout.
+    await _wait_for_aggregators(vault.unpaid_pools)
     world.checker.check_payouts()
 
 
