@@ -53,9 +53,9 @@ from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Fault, Reason
 from hourglass.runtime.remote_reads import RemoteChainSource
 from hourglass.workflow.authoring.action_streams import complete_value, forwarders_of
-from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase, call_when_function
+from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase
 from hourglass.workflow.authoring.call_expiry import add_call_terms
-from hourglass.workflow.authoring.compiling import read_computed_condition, validate_dynamic_condition
+from hourglass.workflow.authoring.compiling import run_when_function, validate_dynamic_condition
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
@@ -351,9 +351,8 @@ async def compute_condition(
         return known
     assert phase.when is not None, "the phase has a static condition"
     with _as_handler_error(phase.when):
-        given = await call_when_function(phase.when, context)
+        given = await run_when_function(phase.when, phase, workflow.phases, context, workflow._rules)
     _reraise_failed_chain_read(context)
-    given = read_computed_condition(given, phase, workflow.phases, workflow._rules)
     return CONDITION_CACHE.store(phase, context, validate_dynamic_condition(given, phase, workflow.compile()))
 
 

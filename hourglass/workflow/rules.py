@@ -31,6 +31,7 @@ ADDED_BY: dict[Rules, tuple[str, ...]] = {
         "An observation is skipped with the branch that it follows.",
         "A branch needs the phases in its `after`, even if its condition tests them in `any_of`.",
         "In a branch, a test of a phase without a result is neither true nor false, so other tests can decide.",
+        "An error in a branch's function fails the execution, instead of skipping the branch, unless it builds a wait.",
         "A wait also sees the events that came before its phase started.",
         "A phase that can never run, or whose condition the chain would misread, does not load.",
     ),

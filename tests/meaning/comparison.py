@@ -9,10 +9,11 @@ from meaning import sources
 from meaning.execution import OPERATOR_SET, Execution, as_read, register
 from meaning.generators import choose_scenario
 from meaning.interpreter import STOPPED, Interpreter, KnownWorld, has_result
-from meaning.programs import Found, leaves
+from meaning.programs import Compare, Found, leaves
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
 from hourglass.workflow.rules import Rules, pin_rules
 
 NEVER_RUNS = "could never run"
@@ -40,6 +41,7 @@ REFUSALS = {
     "which only operators can check": "remove `triggered_by",
 }
 """The reasons for which a workflow with unusual options may be refused, each with a pattern for its remedy."""
+SIGN_TESTS = ((0, "<"), (0, ">="))
 counts = Counter()
 
 
@@ -83,6 +85,9 @@ async def _compare(machine, source, interpreter, rules, random, paths, execution
     else:
         with following(Rules.AS_PUBLISHED):
             assert build(source)[1] == definition, "an agent would load another definition"
+    if rules is Rules.UNSTATED and _may_be_misread(steps):
+        assert "misread_comparison" in {finding.rule for finding in find_meaning_warnings(module.flow)}
+        return
     workflow_id = await register(machine, definition)
     for _ in range(executions):
         scenario = choose_scenario(tuple(steps.values()), random, may_fail=paths is None)
@@ -128,6 +133,21 @@ def _check_refusal(detail, interpreter, rules, is_ordinary):
     elif is_ordinary and not (rules is Rules.UNSTATED and _finds_unsigned(interpreter)):
         # Without `rules`, an observation is not skipped, so a delivery after one must list the branch.
         assert (rules, "it can deliver" in detail) == (Rules.UNSTATED, True), detail
+
+
+def _may_be_misread(steps):
+    """Return True for a test that still loads without `rules`: of a struct, or of the sign of a uint256."""
+    tests = (
+        leaf for step in steps.values() for leaf, _ in leaves(step.condition) if isinstance(leaf, Compare)
+    )
+    return any(
+        steps[test.phase].type == "Verdict"
+        or (
+            steps[test.phase].type == "Uint256"
+            and (test.value < 0 or (test.value, test.operator) in SIGN_TESTS)
+        )
+        for test in tests
+    )
 
 
 def _finds_unsigned(interpreter):

@@ -30,7 +30,7 @@ TYPES = (*NUMBERS, "str", "bytes", "list[int]", "Verdict")
 SYMBOLS = ("<", "<=", ">", ">=", "==", "!=")
 CONSTANTS = {
     "int": (5, 10, 20, 0, -3, 2**255 - 2, 1 - 2**255),
-    "Uint256": (5, 10**18, 2**255 - 1, 2**255, 2**256 - 2),
+    "Uint256": (5, 2**255 + 10, 10**18, 2**255 - 1, 2**255, 2**256 - 2),
     "Uint64": (5, 10, 2**64 - 2),
     "Decimal": (Decimal("0.97"), Decimal("1.03"), Decimal("-2.50")),
     "Verdict": (5, 80),
@@ -75,7 +75,8 @@ class Writer:
         if step.type == "bool":
             return self.pick([Flag(name), Compare(name, self.pick(SYMBOLS[4:]), self.pick((False, True)))])
         spelling = "operator" if in_python else self.pick(("operator", "constructor", "reversed"))
-        constants = ODD_CONSTANTS if self.makes_slips and self.sometimes(15) else CONSTANTS[step.type]
+        is_odd = self.makes_slips and not in_python and self.sometimes(15)
+        constants = ODD_CONSTANTS if is_odd else CONSTANTS[step.type]
         return Compare(name, self.pick(SYMBOLS), self.pick(constants), spelling)
 
     def condition_on(self, names, depth=2, in_python=False):
@@ -184,9 +185,9 @@ class GraphWriter(Writer):
         if form == "function" and is_branch and names:
             shape = self.pick(("test", "bool", "condition"))
             if shape == "condition" and (numbers := [name for name in comparable if name in names]):
-                return Function(self.condition_on(numbers, 1), shape)
+                return Function(self.condition_on(numbers, 1, in_python=True), shape)
             test = self.condition_on(names, 1, in_python=True)
-            checks = tuple(name for name in named_phases(test) if self.sometimes(3))
+            checks = tuple(name for name in named_phases(test) if self.sometimes(2))
             return Function(test, "bool" if shape == "bool" else "test", checks)
         if form == "any" and names:
             return self.test_of(

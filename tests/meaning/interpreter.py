@@ -96,7 +96,7 @@ class Interpreter:
         if step.kind == "source":
             return step.on_failure == "continue"  # The chain cannot tell that failure from a skip.
         if isinstance(step.condition, Function):
-            return step.condition.form != "test"
+            return step.condition.form != "test" and not self.has_rules_2
         is_in_code = any(self.is_in_code(leaf) for leaf, _ in leaves(step.condition))
         return is_in_code or not self.is_met(step, ends, Uneventful())
 

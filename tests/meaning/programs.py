@@ -12,6 +12,7 @@ RANGES = {
 }
 """The types that the state machine can compare, apart from `Decimal`."""
 STYLES = ("names", "fallback first", "nested code", "def", "async def", "helper", "defaults", "list")
+STYLES += ("keyword defaults", "object", "method", "named condition")
 CENT = Decimal("0.01")
 
 

@@ -2,9 +2,21 @@
 
 from dataclasses import dataclass
 from decimal import Decimal
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 
-from meaning.programs import All, AnyOf, Compare, Delivered, Flag, Found, Function, Not, Wait, named_phases
+from meaning.programs import (
+    All,
+    AnyOf,
+    Compare,
+    Delivered,
+    Flag,
+    Found,
+    Function,
+    Not,
+    Wait,
+    leaves,
+    named_phases,
+)
 
 import hourglass
 
@@ -68,15 +80,26 @@ def write_python(test, steps, checks, refer=str):
     return f"(ctx.has_result({phase}) and {written})" if test.phase in checks else written
 
 
+def is_comparison(test, steps):
+    return all(steps[leaf.phase].type in ("int", "bool", "Uint256", "Decimal") for leaf, _ in leaves(test))
+
+
 def write_function(step, steps):
     """Return the lines that must precede the step, and the expression for its condition's function."""
     function, style, name = step.condition, step.style, f"{step.name}_test"
     named, lines, parameters, refer = named_phases(function.test), "", "ctx", str
     is_test = function.form == "test"
-    if is_test and not function.checks and "list" in style:
+    is_plain = is_test and not function.checks
+    if is_plain and "named condition" in style and is_comparison(function.test, steps):
+        return f"{name} = all_of({write_condition(function.test, steps)}, always())\n", f"lambda ctx: {name}"
+    if is_plain and "object" in style:
+        members = ", ".join(f"{phase}={phase}" for phase in steps if phase in (*named, "p0"))
+        lines, refer = f"{name}ed = SimpleNamespace({members})\n", lambda phase: f"{name}ed.{phase}"
+    elif is_plain and "list" in style:
         lines, refer = f"{name}ed = [{', '.join(named)}]\n", lambda phase: f"{name}ed[{named.index(phase)}]"
-    elif is_test and not function.checks and "defaults" in style and "helper" not in style:
-        parameters = ", ".join(["ctx", *(f"{phase}={phase}" for phase in named)])
+    elif is_plain and "defaults" in style and "helper" not in style:
+        first = "ctx, *" if "keyword defaults" in style else "ctx"
+        parameters = ", ".join([first, *(f"{phase}={phase}" for phase in named)])
     if function.form == "condition":
         body = write_condition(function.test, steps)
     else:
@@ -85,6 +108,9 @@ def write_function(step, steps):
         body = f"[{body} for _ in range(1)][0]"
     if is_test and "helper" in style:
         lines, body = f"{lines}def {name}_helper(ctx):\n    return {body}\n", f"{name}_helper(ctx)"
+    if is_test and "method" in style:
+        method = f"    def test(self, {parameters}):\n        return {body}\n"
+        return f"{lines}class {name}:\n{method}", f"{name}().test"
     if keyword := next((each for each in ("async def", "def") if each in style), None):
         return f"{lines}{keyword} {name}({parameters}):\n    return {body}\n", name
     return lines, f"lambda {parameters}: {body}"
@@ -151,5 +177,6 @@ def load(source, operator_set):
     vars(module).update({name: getattr(hourglass, name) for name in hourglass.__all__})
     first = hourglass.reducer("first")(lambda results: module.handle("combined", {}))
     vars(module).update(Decimal=Decimal, Verdict=Verdict, OPERATOR_SET=operator_set, first=first)
+    module.SimpleNamespace = SimpleNamespace
     exec(compile(source, "<generated>", "exec"), vars(module))
     return module

@@ -65,11 +65,12 @@ def latest_rules():
         yield
 
 
-def load(phases, kind="int"):
+def load(phases, kind="int", helpers=""):
     """Return a module whose phase `n` returns the payload. `phases` has the form `name = decorator(…); …`."""
     value = {"Verdict": "Verdict(int(ctx.payload))"}.get(kind, "int(ctx.payload)")
     source = HELPERS + "flow = Workflow('flow', operator_set=1, threshold='66.67%')\n"
     source += f"@flow.immediate(timeout='1m')\nasync def n(ctx: Context) -> {kind}:\n    return {value}\n"
+    source += helpers
     for phase in phases.split("; "):
         name, decorator = phase.split(" = ", 1)
         decorator = decorator.replace("join(", "immediate(timeout='1m', after=")

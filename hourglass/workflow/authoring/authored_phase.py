@@ -126,7 +126,7 @@ class Stated:
     """The author's function, if the compiler has added the phase to run it."""
 
 
-_phases_as_values: ContextVar[list[str] | None] = ContextVar("phases_as_values", default=None)
+_phases_as_values: ContextVar[list[tuple[str, bool]] | None] = ContextVar("phases_as_values", default=None)
 """While a condition's function runs, the names of the phases that Python has compared or taken for true."""
 
 
@@ -187,19 +187,19 @@ class Phase(PhaseReference[T]):
         return id(self)
 
     def __eq__(self, other: object) -> bool:
-        self._record_use_as_value()
+        self._record_use_as_value(is_truth_value=False)
         return self is other
 
     def __bool__(self) -> bool:
-        self._record_use_as_value()
+        self._record_use_as_value(is_truth_value=True)
         return True
 
     def _is_placeholder(self, result: bytes) -> bool:
         return self._gate is not None and result == SKIPPED_RESULT
 
-    def _record_use_as_value(self) -> None:
-        if (names := _phases_as_values.get()) is not None:
-            names.append(self.name)
+    def _record_use_as_value(self, is_truth_value: bool) -> None:
+        if (uses := _phases_as_values.get()) is not None:
+            uses.append((self.name, is_truth_value))
 
     def __lt__(self, value: int | Decimal) -> Condition:
         return compare_phase(self, Comparison.LESS, value)
@@ -288,20 +288,29 @@ def _attempt_cache_key(phase: Phase[Any], context: Context) -> tuple[object, ...
     return phase, context.execution_id, context.attempt, context.operator, start_block, inputs
 
 
-async def call_when_function(function: When, context: Context) -> object:
-    """Call a condition's function and return its result, awaiting it if necessary. Exceptions propagate."""
-    names = list[str]()
-    recording = _phases_as_values.set(names)
+async def call_when_function(function: When, context: Context, is_strict: bool) -> object:
+    """Call a condition's function and return its result, awaiting it if necessary. Exceptions propagate.
+
+    Without `is_strict`, a phase may serve as a truth value on the way to a condition, as in release 0.9.0.
+    """
+    uses = list[tuple[str, bool]]()
+    recording = _phases_as_values.set(uses)
     try:
         given: object = function(context)
         given = await given if inspect.isawaitable(given) else given
     finally:
         _phases_as_values.reset(recording)
-    if names and isinstance(given, bool):
-        raise TriggerError(
-            f"the condition is {given} for every result, because it tests the phase {names[0]!r} itself: test "
-            f"`ctx.result({names[0]})`, or use result_equals or result_differs."
-        )
+    for name, is_truth_value in uses:
+        if isinstance(given, bool):
+            raise TriggerError(
+                f"the condition is {given} for every result, because it tests the phase {name!r} itself: test "
+                f"`ctx.result({name})`, or use result_equals or result_differs."
+            )
+        if is_truth_value and is_strict:
+            raise TriggerError(
+                f"the function tests the phase {name!r} itself, which is true for every result: test "
+                f"`ctx.result({name})`, or join conditions with all_of and any_of."
+            )
     return given
 
 

@@ -181,12 +181,7 @@ class BranchPhases(ConditionalPhases):
         reads_at: Phase[Any] | None = None,
     ) -> Phase[Any]:
         where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
-        if (
-            callable(when)
-            and timeout is None
-            and not isinstance(when, NonEmptyResult)
-            and not Reach.of(when).may_wait
-        ):
+        if callable(when) and not isinstance(when, NonEmptyResult) and self._is_test(when, timeout):
             when = self._add_test(handler, when, previous, operator_set, threshold, common)
         is_else = when is None and previous is not None
         given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]
@@ -221,6 +216,12 @@ class BranchPhases(ConditionalPhases):
             _check_read_dependency(phase, reads_at, self.phases)
         return phase
 
+    def _is_test(self, function: When, timeout: Duration | None) -> bool:
+        """Return True if the function gets a phase of its own, whose error fails the execution instead of a skip."""
+        reach = Reach.of(function)
+        is_certain = self._rules >= Rules.CHECKED and reach.is_known and not reach.polls
+        return not reach.may_wait and (timeout is None or is_certain)
+
     def _add_test(
         self,
         handler: Handler[Any],
@@ -234,7 +235,7 @@ class BranchPhases(ConditionalPhases):
         branch = self._build_conditional(
             handler, function, operator_set, threshold, ACTION_TIMEOUT, WaitOptions(), common
         )
-        test = build_test(branch, function, self.phases)
+        test = build_test(branch, function, self.phases, self._rules)
         marked = replace(test, _branch=Branch(previous=previous), _is_corrected=self._rules is Rules.UNSTATED)
         return returned_true(self._add_phase(marked))
 

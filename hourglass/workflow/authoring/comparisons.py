@@ -53,7 +53,7 @@ def with_unsigned_order(condition: Condition, phases: Phases) -> Condition:
         if not isinstance(leaf, ResultCompare) or leaf.phase_index >= len(phases):
             return leaf
         is_ordering = leaf.comparison in (*UPPER_BOUNDS, *LOWER_BOUNDS)
-        if not is_ordering or not is_uint256(phases[leaf.phase_index]) or _tests_sign(leaf):
+        if not is_ordering or not is_uint256(phases[leaf.phase_index]) or _is_signed_on_purpose(leaf):
             return leaf
         # The results from 2**255 on are the negative ones, and follow all others.
         is_upper_bound = leaf.comparison in UPPER_BOUNDS
@@ -66,8 +66,19 @@ def with_unsigned_order(condition: Condition, phases: Phases) -> Condition:
     return map_leaves(condition, rewrite)
 
 
+def has_new_comparison(condition: Condition) -> bool:
+    """Return True for a comparison that release 0.9.0 refuses: with a value from 2**255 on, or `<` on a sized type."""
+    tests = (leaf for leaf in leaves_of(condition) if isinstance(leaf, ResultCompare))
+    return any(test.is_unsigned or test.is_sized_operator for test in tests)
+
+
+def _is_signed_on_purpose(test: ResultCompare) -> bool:
+    """Return True if code without `rules` may rely on this test's sign. Release 0.9.0 had no operators for it."""
+    return _tests_sign(test) and not test.is_sized_operator
+
+
 def _tests_sign(test: ResultCompare) -> bool:
-    """Return True for a test that makes sense only on signed numbers, as code without `rules` may use on purpose."""
+    """Return True for a test that makes sense only on signed numbers."""
     is_at_zero = test.value == 0 and test.comparison in (Comparison.LESS, Comparison.AT_LEAST)
     return is_at_zero or (test.value < 0 and not test.is_unsigned)
 
@@ -95,7 +106,12 @@ def find_misread_comparisons(phase: Phase[Any], condition: Condition, phases: Ph
     listed = [other for name in phase._stated.after for other in resolve_phases([name], phases)]
     for watched in listed[:1] if compares_watched_value(condition) else ():
         if number_range(watched.result_type) is None or is_uint256(watched):
+            remedy = (
+                f"compare the phase itself, as in `{watched.name} > 5`"
+                if is_uint256(watched)
+                else "add a `watch`"
+            )
             yield (
                 f"it reads its watched value as an int256 from {watched.name!r}, which returns "
-                f"{declared_type(watched)}: add a `watch`, or compare the phase itself, as in `{watched.name} > 5`."
+                f"{declared_type(watched)}: {remedy}."
             )

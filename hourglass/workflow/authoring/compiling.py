@@ -5,8 +5,9 @@ from fractions import Fraction
 from typing import Any
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
-from hourglass.workflow.authoring.comparisons import find_misread_comparisons, read_condition
+from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When, call_when_function
+from hourglass.workflow.authoring.comparisons import has_new_comparison, read_condition
+from hourglass.workflow.authoring.function_values import run_function
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
@@ -21,6 +22,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     Not,
     ResultDelivered,
     TimeThreshold,
+    TriggerError,
     alarm_phases_in,
 )
 from hourglass.workflow.conditions.trigger_encoding import (
@@ -28,7 +30,12 @@ from hourglass.workflow.conditions.trigger_encoding import (
     decode_filtered_condition,
     encode_filtered_condition,
 )
-from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, needs_offchain_data
+from hourglass.workflow.conditions.trigger_rules import (
+    awaited_deliveries,
+    evaluate_from_results,
+    needs_offchain_data,
+)
+from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import (
     NO_FALLBACK,
     FailurePolicy,
@@ -38,6 +45,7 @@ from hourglass.workflow.definition import (
     WorkflowDefinition,
 )
 from hourglass.workflow.encoding.abi import WORD
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.limits import MAX_KEYS
 from hourglass.workflow.phases import PLANS
@@ -140,17 +148,29 @@ def _resolve_phase_index(
     raise DefinitionError(f"{where} names {other.name!r}, a phase of another workflow.")
 
 
-def read_computed_condition(given: Any, phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules) -> Any:
-    """Return the condition that a function's value stands for under these rules. Raises DefinitionError."""
-    is_as_published = rules is Rules.AS_PUBLISHED or (rules is Rules.UNSTATED and not is_corrected(phases))
-    if is_as_published or isinstance(phase.when, NonEmptyResult):
+async def run_when_function(
+    function: When, phase: Phase[Any], phases: Sequence[Phase[Any]], context: Context, rules: Rules
+) -> Any:
+    """Return the condition that a waiting phase's function stands for under these rules.
+
+    Raises TriggerError, or the function's own exception.
+    """
+    if isinstance(function, NonEmptyResult) or not _is_upgraded(phases, rules):
+        given = await call_when_function(function, context, is_strict=False)
+        if isinstance(given, Condition) and has_new_comparison(given):
+            raise TriggerError("only an int or a Decimal can be compared in this release: build it again.")
         return given
-    if isinstance(given, bool):
-        return Always() if given else NEVER
-    condition = to_condition(given)
-    for text in find_misread_comparisons(phase, condition, phases) if rules >= Rules.CHECKED else ():
-        raise DefinitionError(f"phase {phase.name!r}: {text}")
-    return read_condition(condition, phase, phase._branch is not None, phases)
+    stated = await run_function(function, phase, phases, context, rules)
+    condition = read_condition(stated, phase, phase._branch is not None, phases)
+    if is_left_to_operators(condition):
+        return condition
+    # The outcome is never too long to send, as a condition can be.
+    return Always() if evaluate_from_results(condition, context.results.items()) else NEVER
+
+
+def _is_upgraded(phases: Sequence[Phase[Any]], rules: Rules) -> bool:
+    """Return False if agents of release 0.9.0 may run these phases too, and must get the same conditions."""
+    return rules >= Rules.CHECKED or (rules is Rules.UNSTATED and is_corrected(phases))
 
 
 def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: WorkflowDefinition) -> Condition:

@@ -12,20 +12,20 @@ from hourglass.workflow.authoring.authored_phase import (
     PhaseSettings,
     Stated,
     When,
-    call_when_function,
     checkable,
 )
 from hourglass.workflow.authoring.comparisons import with_unsigned_order
+from hourglass.workflow.authoring.function_values import run_function
 from hourglass.workflow.authoring.phase_lists import Phases, list_names
 from hourglass.workflow.authoring.reachable_code import Reach
-from hourglass.workflow.authoring.triggers import to_condition
 from hourglass.workflow.conditions.trigger_conditions import Always, Comparison, Condition, ResultCompare
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
-from hourglass.workflow.encoding.value_codecs import BOOL, type_name
+from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import parse_seconds
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.validation import MAX_NAME_BYTES
 
 SUFFIX = "_condition"
@@ -41,22 +41,18 @@ def build_decision(branch: Phase[Any], condition: Condition) -> Phase[bool]:
     return replace(decision, settings=replace(decision.settings, run_if_skipped=True), _returns=condition)
 
 
-def build_test(branch: Phase[Any], function: When, earlier: Phases) -> Phase[bool]:
+def build_test(branch: Phase[Any], function: When, earlier: Phases, rules: Rules) -> Phase[bool]:
     """Return a phase that runs the author's function, which must return a bool."""
 
     async def test(ctx: Context) -> bool:
-        given = await call_when_function(function, ctx)
-        if isinstance(given, Condition | Phase):  # as from `lambda ctx, price=price: price < 97`
-            condition = with_unsigned_order(to_condition(given), earlier)
-            if (holds := evaluate_from_results(condition, ctx.results.items())) is not None:
-                return holds
-        if isinstance(given, bool):
-            return given
-        raise HandlerError(
-            Reason.HANDLER_WRONG_TYPE,
-            f"The condition of {branch.name!r} returned {type_name(given)}, not a bool. If it returns a condition to "
-            "wait for, give the branch a `timeout`.",
-        )
+        condition = with_unsigned_order(await run_function(function, branch, earlier, ctx, rules), earlier)
+        if (holds := evaluate_from_results(condition, ctx.results.items())) is None:
+            raise HandlerError(
+                Reason.HANDLER_WRONG_TYPE,
+                f"The function of {branch.name!r} returned a condition to wait for. Give the branch a `timeout`, and "
+                "call a constructor such as `at_time` in the function or in a helper of it.",
+            )
+        return holds
 
     test.__wrapped__ = function  # type: ignore[attr-defined]  # Reviews and errors then show the author's code.
     required, checked = map(list_names, Reach.of(function).split_phases(earlier))

@@ -7,13 +7,16 @@ from typing import Any
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When
 from hourglass.workflow.authoring.comparisons import is_uint256
 from hourglass.workflow.authoring.faults import Fault
-from hourglass.workflow.authoring.phase_lists import resolve_phases
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.forms import tested_phases
 from hourglass.workflow.conditions.formulas import FALSE, all_hold, any_holds
+from hourglass.workflow.encoding.value_codecs import BOOL, INT
 from hourglass.workflow.identifiers import PhaseIndex
+
+INPUTS = "the execution's inputs"
 
 
 def find_function_faults(phase: Phase[Any], requirements: Requirements) -> Iterator[Fault]:
@@ -29,12 +32,15 @@ def find_function_faults(phase: Phase[Any], requirements: Requirements) -> Itera
             yield Fault(phase, rule, f"phase {phase.name!r}: {text}", is_new=check is not _find_late_helpers)
 
 
-def has_misread_function(phase: Phase[Any]) -> bool:
-    """Return True if release 0.9.0 would refuse the bool that the condition's function returns, or misread a test."""
+def has_misread_function(phase: Phase[Any], phases: Phases) -> bool:
+    """Return True if release 0.9.0 would refuse what the condition's function returns, or misread a test."""
     if (function := _find_function(phase)) is None:
         return False
     reach = Reach.of(function)
-    return not reach.builds_condition or any(map(is_uint256, reach.tested_phases))
+    tested = [*reach.tested_phases, *reach.list_compared(phases)]
+    is_sized = any(other.result_type not in (INT, BOOL) for other in reach.tested_phases)
+    uses_operator = is_sized and not reach.names_constructor
+    return not reach.builds_condition or uses_operator or any(map(is_uint256, tested))
 
 
 def find_test(phase: Phase[Any]) -> When | None:
@@ -56,12 +62,10 @@ def _find_late_helpers(phase: Phase[Any], requirements: Requirements) -> Iterato
 
 
 def _find_polling(phase: Phase[Any], _requirements: Requirements) -> Iterator[str]:
-    if (function := _find_function(phase)) is None:
-        return
-    if not (reach := Reach.of(function)).builds_condition and reach.uses_name("chain"):
+    if (function := _find_function(phase)) is not None and Reach.of(function).polls:
         yield (
-            "its function returns a bool, which is computed once, so it would not wait for the chain to change: return "
-            "a condition, such as `call_returns_true(…)` or `at_time(…)`."
+            "its function returns a bool, which is computed once, so it would not wait for a change: return a "
+            "condition, such as `call_returns_true(…)` or `at_time(…)`. To wait for an API, use `watch` or a monitor."
         )
 
 
@@ -69,26 +73,26 @@ def _find_short_circuits(phase: Phase[Any], requirements: Requirements) -> Itera
     """Find a phase whose skip stops the function, although Python might not have needed its result."""
     stated, outcomes = phase._stated, requirements.outcomes
     named = requirements.indices((*stated.required, *stated.checked))
-    function = find_test(phase)
-    if (
-        len(named) < 2
-        or phase.settings.run_if_skipped
-        or function is None
-        or not Reach.of(function).may_short_circuit
-    ):
+    function = phase._stated.test or _find_function(phase)
+    if function is None or phase.settings.run_if_skipped:
+        return
+    reach = Reach.of(function)
+    has_other_reason = reach.reads_inputs or (reach.may_wait and reach.uses_name("any_of"))
+    if not reach.may_short_circuit or (len(named) < 2 and not has_other_reason):
         return
     read = list(requirements.needs_of_function(phase))
     others = (
         need.holds for need in (*requirements.inherited_by(phase), *requirements.needs_of_listed(phase))
     )
     possible = outcomes.reaches(requirements.indices(phase.settings.after)) & all_hold(others)
-    possible &= any_holds(outcomes[index].has_value for index in named)
+    if not has_other_reason:
+        possible &= any_holds(outcomes[index].has_value for index in named)
     for need in read:
         if need.gate is not None and possible & ~need.holds is not FALSE:
             name = requirements.phases[need.gate].name
             yield (
-                f"its function would not run at all while {name!r} has no result, even where Python needs only the "
-                f"other results: check `ctx.has_result({name})` in it. To need that phase, list it in `after`."
+                f"its function would not run at all while {name!r} has no result, even where Python does not "
+                f"need that: check `ctx.has_result({name})` in it. To need that phase, list it in `after`."
             )
 
 
@@ -110,23 +114,23 @@ def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iter
             if left[subject] or right[subject]:
                 yield (
                     f"it would run only after both {phases[first].name!r} and {phases[second].name!r}, but their "
-                    f"conditions test {phases[subject].name!r} with a function, and may exclude each other. To run "
-                    "after either, write the later branch as `otherwise(…, when=…)`. To run after both, list the "
-                    "earlier branch in the `after` of the later one."
+                    f"conditions test {subject} in code, and may exclude each other. To run after either, write the "
+                    "later branch as `otherwise(…, when=…)`, and the earlier one with a function that returns a bool. "
+                    "To run after both, list the earlier branch in the `after` of the later one."
                 )
 
 
-def _list_tests(
-    index: PhaseIndex, among: set[PhaseIndex], requirements: Requirements
-) -> dict[PhaseIndex, bool]:
-    """Return the phases whose results decide whether this phase runs, each with whether a function tests it."""
-    outcomes, tests = requirements.outcomes, dict[PhaseIndex, bool]()
-    for phase in (requirements.phases[other] for other in among):
+def _list_tests(index: PhaseIndex, among: set[PhaseIndex], requirements: Requirements) -> dict[str, bool]:
+    """Return the results and inputs that decide whether this phase runs, each with whether code tests it."""
+    outcomes, phases, tests = requirements.outcomes, requirements.phases, dict[str, bool]()
+    for phase in (phases[other] for other in among):
         if phase._branch is None or not outcomes.is_taken(index).implies(outcomes.is_taken(phase.index)):
             continue
-        if find_test(phase) is not None:
-            tests |= dict.fromkeys(
-                requirements.indices((*phase._stated.required, *phase._stated.checked)), True
-            )
-        tests = dict.fromkeys(set.union(*tested_phases([phase._stated.condition])), False) | tests
+        function = find_test(phase)
+        if function is not None or isinstance(phase.when, NonEmptyResult):
+            tests |= dict.fromkeys(map(repr, (*phase._stated.required, *phase._stated.checked)), True)
+        if function is not None and Reach.of(function).reads_inputs:
+            tests[INPUTS] = True
+        compared = set.union(*tested_phases([phase._stated.condition]))
+        tests = {repr(phases[other].name): False for other in compared} | tests
     return tests

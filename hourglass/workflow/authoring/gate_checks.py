@@ -45,7 +45,7 @@ def check_follows_gates(phase: Phase[Any], phases: Phases, action: str, rules: R
 
 def is_corrected(phases: Phases) -> bool:
     """Return True if release 0.9.0 would refuse these phases of a project without `rules`, or run them differently."""
-    if any(phase._is_corrected or has_misread_function(phase) for phase in phases):
+    if any(phase._is_corrected or has_misread_function(phase, phases) for phase in phases):
         return True
     try:
         published_gates.check_gates(phases)

@@ -12,7 +12,7 @@ from typing import Any
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring import published_gates
 from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
-from hourglass.workflow.authoring.comparisons import read_condition
+from hourglass.workflow.authoring.comparisons import has_new_comparison, read_condition
 from hourglass.workflow.authoring.decisions import build_decision, returned_true
 from hourglass.workflow.authoring.named_phases import results_used_by, split_named_phases
 from hourglass.workflow.authoring.phase_lists import Phases, list_names, resolve_phases, with_dependencies
@@ -32,9 +32,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
     DynamicCondition,
-    ResultCompare,
     TriggerError,
-    leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.conditions.waiting import is_left_to_operators
@@ -55,13 +53,14 @@ def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[An
         return [published_gates.add_gates(phase, earlier)]
     is_guarded = phase._branch is not None or follows_guarded_phase(phase, earlier, rules)
     stated = _with_stated_needs(phase, earlier, is_guarded, rules)
-    is_rewritten = stated._stated.condition != phase._stated.condition or _has_new_spelling(phase)
+    is_new = has_new_comparison(phase._stated.written)
+    is_rewritten = stated._stated.condition != phase._stated.condition or is_new
     if not is_guarded and not is_rewritten:
         return [stated]
     if rules is not Rules.UNSTATED:
         return _place(stated, earlier, is_guarded)
     kept = None
-    if not any(other._is_corrected for other in (*earlier, stated)) and not _has_new_spelling(phase):
+    if not any(other._is_corrected for other in (*earlier, stated)) and not is_new:
         with suppress(DefinitionError):
             kept = replace(published_gates.add_gates(phase, earlier), _stated=stated._stated)
     try:
@@ -98,12 +97,6 @@ def _with_stated_needs(phase: Phase[Any], earlier: Phases, is_guarded: bool, rul
         required, checked = map(list_names, named)
         stated = replace(stated, required=required, checked=checked)
     return replace(phase, _stated=stated)
-
-
-def _has_new_spelling(phase: Phase[Any]) -> bool:
-    """Return True for a comparison that release 0.9.0 refuses: with a value from 2**255 on, or `<` on a sized type."""
-    tests = (leaf for leaf in leaves_of(phase._stated.written) if isinstance(leaf, ResultCompare))
-    return any(test.is_unsigned or test.is_sized_operator for test in tests)
 
 
 def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:

@@ -9,14 +9,20 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum
 from functools import cache, partial
-from types import CodeType, FunctionType, SimpleNamespace
+from types import CodeType, FunctionType, MemberDescriptorType, SimpleNamespace
 from typing import Any
 
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.named_phases import UNDEFINED, Use, code_names, list_uses
-from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_conditions import (
+    Condition,
+    ResultCompare,
+    ResultDelivered,
+    leaves_of,
+)
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.encoding.abi_signatures import EventSignature, parse_event_signature
@@ -25,8 +31,12 @@ from hourglass.workflow.encoding.calls import Contract
 MAX_VALUES = 10_000
 """The search ends after this many values, which only a library's code or a large table reaches."""
 COLLECTIONS = (list, tuple, set, frozenset)
+FIELD_DESCRIPTORS = (MemberDescriptorType, type(Use.value))
+"""The types of a slot, and of a named tuple's field."""
 WRAPPERS = (SimpleNamespace, type(cache(print)))
 """Types of the standard library whose objects can hold the author's code or conditions."""
+INPUTS = ("payload", "payload_as", "event", "chain", "http")
+"""The attributes of a context, other than results, that a function can decide by."""
 HELD = "(held)"
 """The `method` of a value from a collection or a default argument, whose use the bytecode does not show."""
 
@@ -40,8 +50,8 @@ class Reach:
 
     @classmethod
     def of(cls, function: object) -> "Reach":
-        """Return the reach of a function or of a `partial`. That of another kind of callable is empty."""
-        functions, uses, seen = list[FunctionType](), list[Use](), set[int]()
+        """Return the reach of a function, a method or a `partial`. That of another kind of callable is empty."""
+        functions, uses, seen = list[FunctionType](), list[Use](), set[tuple[int, str | None]]()
         pending = [Use(function, HELD, None)]
         for use in pending:  # the list grows
             if len(uses) == MAX_VALUES:
@@ -49,8 +59,8 @@ class Reach:
                 break
             if (members := _open(use)) is None:
                 uses.append(use)
-            elif id(use.value) not in seen or inspect.ismodule(use.value):
-                seen.add(id(use.value))
+            elif (key := (id(use.value), use.attribute)) not in seen:
+                seen.add(key)
                 functions += [use.value] if isinstance(use.value, FunctionType) else []
                 pending += members
         return cls(functions, uses)
@@ -64,6 +74,7 @@ class Reach:
         is_checked_by_name = any(use.method == "has_result" for use in self.uses)
         checks_variables = self.uses_name("has_result") and not is_checked_by_name
         named = [use for use in self.uses if isinstance(use.value, Phase)]
+        named += [Use(phase, HELD, None) for phase in self.list_compared(phases)]
         checked = {
             use.value
             for use in named
@@ -73,6 +84,34 @@ class Reach:
         return [phase for phase in phases if phase in required], [
             phase for phase in phases if phase in checked
         ]
+
+    def list_compared(self, phases: Sequence[Phase[Any]]) -> list[Phase[Any]]:
+        """Return those of a workflow's phases that the conditions which the code names refer to."""
+        leaves = (
+            leaf for use in self.uses if isinstance(use.value, Condition) for leaf in leaves_of(use.value)
+        )
+        named = {
+            (leaf.workflow, leaf.phase_index)
+            for leaf in leaves
+            if isinstance(leaf, ResultCompare | ResultDelivered)
+        }
+        return [phase for phase in phases if named & {(phase.workflow, phase.index), ("", phase.index)}]
+
+    @property
+    def names_constructor(self) -> bool:
+        """True if the code names a function that tests a result, such as `result_below` or `found`."""
+        names = (use.value.__name__ for use in self.uses if _is_constructor(use.value))  # type: ignore[attr-defined]
+        return any(name.startswith("result_") or name in ("found", "delivered") for name in names)
+
+    @property
+    def reads_inputs(self) -> bool:
+        """True if the code may decide by something other than earlier results."""
+        return any(map(self.uses_name, INPUTS))
+
+    @property
+    def polls(self) -> bool:
+        """True if the code returns no condition, but reads something that can change while its phase waits."""
+        return not self.builds_condition and (self.uses_name("chain") or self.uses_name("http"))
 
     @property
     def tested_phases(self) -> list[Phase[Any]]:
@@ -105,7 +144,10 @@ class Reach:
             for code in codes
             for step in dis.get_instructions(code)
         )
-        return has_jump or self.uses_name("any") or self.uses_name("all")
+        is_joined = any(
+            len(list(leaves_of(use.value))) > 1 for use in self.uses if isinstance(use.value, Condition)
+        )
+        return has_jump or is_joined or any(map(self.uses_name, ("any", "all", "any_of", "all_of")))
 
     def list_awaited_topics(self) -> list[bytes] | None:
         """Return the first topic of each event that the code may wait for, or None if it may be any event."""
@@ -154,11 +196,38 @@ def _open(use: Use) -> list[Use] | None:
     if inspect.ismodule(value) and use.attribute is not None and not _is_standard(value.__name__):
         member = getattr(value, use.attribute, value)
         return None if inspect.ismodule(member) else list(_hold([member]))
+    if inspect.ismethod(value) and _is_authors_object(value.__self__):
+        return _list_members(value.__self__, value.__func__)
+    if use.attribute is not None and _is_authors_object(value):
+        return _list_members(value, read_attribute(value, use.attribute))
     if isinstance(value, partial):
         return list(_hold((value.func, *value.args, *value.keywords.values())))
     if isinstance(value, dict):
         return list(_hold([*value, *value.values()]))
     return list(_hold(value)) if isinstance(value, COLLECTIONS) else None
+
+
+def _list_members(owner: object, first: object) -> list[Use]:
+    """Return a member of an object or a class, with the other members that its methods name."""
+    members, names = [first], set[str]()
+    for member in members:  # the list grows
+        added = sorted(code_names(member.__code__) - names) if isinstance(member, FunctionType) else []
+        names.update(added)
+        members += [other for name in added if (other := read_attribute(owner, name)) is not UNDEFINED]
+    return list(_hold(members))
+
+
+def read_attribute(owner: object, name: str) -> object:
+    """Return an attribute's value or function, or UNDEFINED, without running the author's code."""
+    member = inspect.getattr_static(owner, name, UNDEFINED)
+    if isinstance(member, staticmethod | classmethod):
+        return member.__func__
+    if isinstance(member, property):
+        return member.fget
+    if isinstance(member, FIELD_DESCRIPTORS) and not inspect.isclass(owner):
+        with suppress(AttributeError):
+            return member.__get__(owner)  # type: ignore[attr-defined]
+    return member
 
 
 def _list_imported(function: FunctionType) -> list[object]:
@@ -186,6 +255,12 @@ def _is_authors(function: FunctionType) -> bool:
     return not _is_standard(module) and not _is_ours(module)
 
 
+def _is_authors_object(value: object) -> bool:
+    """Return True for a class of the author's, an object of one, or a namespace."""
+    module = (value if inspect.isclass(value) else type(value)).__module__
+    return isinstance(value, SimpleNamespace) or not (_is_standard(module) or _is_ours(module))
+
+
 def _is_constructor(value: object) -> bool:
     return isinstance(value, FunctionType) and value.__module__ == triggers.__name__
 
@@ -207,6 +282,8 @@ def _is_opaque(value: object) -> bool:
         return not _is_standard(value.__name__)
     if value is UNDEFINED or inspect.ismethod(value) or isinstance(value, WRAPPERS):
         return True
+    if isinstance(value, Enum):
+        return False
     owner = value if inspect.isroutine(value) or inspect.isclass(value) else type(value)
     module = getattr(owner, "__module__", None)
     return not _is_standard(module) and not _is_ours(module)

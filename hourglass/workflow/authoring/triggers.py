@@ -632,8 +632,7 @@ def _result_condition(
     if isinstance(value, PhaseReference):
         raise TriggerError(
             f"the state machine compares a result only with a constant, not with phase {value.name!r}: give `when` a "
-            f"function that returns a bool, as in `when(lambda ctx: ctx.result({getattr(phase, 'name', '…')}) >= "
-            f"ctx.result({value.name}))`."
+            f"function that returns a bool, as in `when(lambda ctx: {_spell_result(phase)} >= {_spell_result(value)})`."
         )
     if isinstance(phase, PhaseReference) and isinstance(value, str | bytes):
         raise TriggerError(
@@ -654,6 +653,16 @@ def _result_condition(
         value - (UINT256_MAX + 1) if is_unsigned else value,
         workflow=_workflow_of(phase),
         is_unsigned=is_unsigned,
+    )
+
+
+def _spell_result(phase: PhaseReference[Any] | int | str) -> str:
+    """Return the expression for a phase's result in the unit that its handler returns."""
+    name = getattr(phase, "name", "…")
+    return (
+        f"{name}.to_decimal(ctx.result({name}))"
+        if getattr(phase, "decimals", None)
+        else f"ctx.result({name})"
     )
 
 

@@ -1,4 +1,4 @@
-"""The integer that a handler gets for a phase with `decimals`, which refuses to be mixed with unscaled numbers."""
+"""The integer that a handler gets for a phase with `decimals`, which refuses to be mixed with other units."""
 
 from collections.abc import Callable
 from dataclasses import is_dataclass, replace
@@ -13,8 +13,15 @@ def _checked(name: str, keeps_scale: bool = False) -> Callable[..., Any]:
     def operate(self: "ScaledInteger", *others: object) -> Any:
         if any(isinstance(other, Decimal | float) for other in others):
             raise TypeError(describe_mixing(self.phase))
+        for other in others:
+            if isinstance(other, ScaledInteger) and other.decimals != self.decimals:
+                raise TypeError(
+                    f"the results of {self.phase!r} and {other.phase!r} are integers with {self.decimals} and "
+                    f"{other.decimals} decimals: convert each with `to_decimal`, as in `{self.phase}.to_decimal(…)`"
+                )
         result = getattr(int, name)(self, *others)
-        return ScaledInteger(result, self.phase) if keeps_scale and type(result) is int else result
+        is_scaled = keeps_scale and type(result) is int
+        return ScaledInteger(result, self.phase, self.decimals) if is_scaled else result
 
     return operate
 
@@ -23,11 +30,12 @@ class ScaledInteger(int, metaclass=PassesAsBuiltin):
     """A value multiplied by a power of ten. `Decimal` ignores these methods if it is the left operand."""
 
     phase: str
+    decimals: int
 
-    def __new__(cls, value: int, phase: str = "") -> "ScaledInteger":
+    def __new__(cls, value: int, phase: str = "", decimals: int = 0) -> "ScaledInteger":
         """Wrap the certified integer of the phase with this name."""
         scaled = super().__new__(cls, value)
-        scaled.phase = phase
+        scaled.phase, scaled.decimals = phase, decimals
         return scaled
 
     __hash__ = int.__hash__
@@ -47,17 +55,17 @@ def describe_mixing(phase: str) -> str:
     )
 
 
-def mark_scaled(value: Any, phase: str) -> Any:
+def mark_scaled(value: Any, phase: str, decimals: int) -> Any:
     """Return a result with its integers marked, if the running code's rules reject slips."""
     if not are_slips_checked():
         return value
     if type(value) is int:
-        return ScaledInteger(value, phase)
+        return ScaledInteger(value, phase, decimals)
     if is_dataclass(value) and not isinstance(value, type):  # the result of a stream or a series
         if type(latest := getattr(value, "value", None)) is int:
-            return replace(value, value=ScaledInteger(latest, phase))
+            return replace(value, value=ScaledInteger(latest, phase, decimals))
         if (values := getattr(value, "values", None)) is not None:
             return replace(
-                value, values={tick: mark_scaled(number, phase) for tick, number in values.items()}
+                value, values={tick: mark_scaled(number, phase, decimals) for tick, number in values.items()}
             )
     return value

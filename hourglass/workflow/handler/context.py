@@ -221,7 +221,7 @@ class Context(HttpAccess):
         if raw is None:
             raise NoResultError(f"phase {phase.name!r} ended without a result")
         value: T = make_comparable(phase.result_type.decode(raw))
-        return value if phase.decimals is None else mark_scaled(value, phase.name)
+        return value if phase.decimals is None else mark_scaled(value, phase.name, phase.decimals)
 
     def has_result(self, phase: PhaseReference[T]) -> bool:
         """Check whether an earlier phase produced a result.

@@ -1,21 +1,38 @@
-"""Finds a result with `decimals` that is compared with, added to or subtracted from a `Decimal` or a float."""
+"""Finds a result with `decimals` that is compared with, added to or subtracted from a number in another unit."""
 
 import ast
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
 from itertools import combinations
 from types import FunctionType
+from typing import NamedTuple
 
 from hourglass.workflow.authoring.named_phases import list_variables, with_helpers
+from hourglass.workflow.authoring.reachable_code import read_attribute
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.handler.context import PhaseReference
 from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache
 from hourglass.workflow.review.code_review.rules import MIXED_UNITS
 from hourglass.workflow.rules import Rules
 
-SCALED, UNSCALED = "scaled", "unscaled"
 UNIT_KEEPING_CALLS = ("abs", "min", "max")
+
+
+class Unit(NamedTuple):
+    """What is known of a number: the power of ten by which it is scaled, and whether it is a Decimal or a float."""
+
+    decimals: int | None
+    is_fraction: bool
+
+    def clashes_with(self, other: "Unit") -> bool:
+        """Return True if mixing the two is wrong, or may raise TypeError in an agent."""
+        are_known = self.decimals is not None and other.decimals is not None
+        return self.is_fraction != other.is_fraction or (are_known and self.decimals != other.decimals)
+
+
+UNSCALED, SOME_FRACTION = Unit(0, True), Unit(None, True)
 
 
 def review_units(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
@@ -27,19 +44,17 @@ def review_units(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
             continue
         units, file = _Units.of(function, tree), function.__code__.co_filename
         for node in ast.walk(tree):
-            if (
-                isinstance(node, ast.expr)
-                and units.mixes(node)
-                and not sources.is_suppressed(file, node, MIXED_UNITS)
-            ):
-                is_error = workflow._rules >= Rules.CHECKED
+            if not isinstance(node, ast.expr) or sources.is_suppressed(file, node, MIXED_UNITS):
+                continue
+            if (is_certain := units.mixes(node)) or units.has_tiny_bound(node):
+                is_error = is_certain and workflow._rules >= Rules.CHECKED
                 yield CodeFinding(file, node.lineno, ast.unparse(node), MIXED_UNITS, None, is_error)
 
 
 @dataclass(slots=True)
 class _Units:
     variables: dict[str, object]
-    assigned: dict[str, str | None] = field(default_factory=dict)
+    assigned: dict[str, Unit | None] = field(default_factory=dict)
     """The unit of each local variable, or None if that is unknown or changes."""
 
     @classmethod
@@ -60,29 +75,74 @@ class _Units:
         return units
 
     def mixes(self, node: ast.expr) -> bool:
-        units = map(self.unit_of, _list_operands(node))
-        return any({*pair} == {SCALED, UNSCALED} for pair in combinations(units, 2))
+        units = filter(None, map(self.unit_of, _list_operands(node)))
+        return any(first.clashes_with(second) for first, second in combinations(units, 2))
 
-    def unit_of(self, node: ast.expr) -> str | None:
+    def has_tiny_bound(self, node: ast.expr) -> bool:
+        """Return True for a comparison such as `ctx.result(price) < 1`, whose bound stands for less than a tenth."""
+        operands = _list_operands(node) if isinstance(node, ast.Compare) else []
+        scales = [self._decimals_of_result(operand) for operand in operands]
+        bounds = [bound for bound in map(self._value_of, operands) if type(bound) is int and bound]
+        return any(10 * abs(bound) < 10**scale for scale in scales if scale for bound in bounds)
+
+    def unit_of(self, node: ast.expr) -> Unit | None:
+        if decimals := self._decimals_of_result(node):
+            return Unit(decimals, False)
+        if isinstance(self._value_of(node), Decimal | float):
+            return UNSCALED
         match node:
-            case ast.Call(ast.Attribute(attr="result"), [ast.Name(name)]):
-                phase = self.variables.get(name)
-                return SCALED if isinstance(phase, PhaseReference) and phase.decimals else None
             case ast.Attribute(owner, "value") | ast.UnaryOp(ast.USub(), owner):
                 return self.unit_of(owner)
-            case ast.Call(ast.Name("Decimal") | ast.Attribute(attr="Decimal"), [ast.Constant()]):
+            case ast.Call(ast.Name("Decimal" | "float") | ast.Attribute(attr="Decimal"), [converted]):
+                inner = self.unit_of(converted)
+                return SOME_FRACTION if inner is None else Unit(inner.decimals, True)
+            case ast.Call(ast.Attribute(attr="to_decimal")):
                 return UNSCALED
-            case ast.Call(ast.Attribute(attr="to_decimal")) | ast.Constant(float()):
-                return UNSCALED
-            case ast.Name(name) if name in self.assigned:
-                return self.assigned[name]
+            case ast.BinOp(left, ast.Mult() as operator, right):
+                return self._scale(left, operator, right) or self._scale(right, operator, left)
+            case ast.BinOp(left, ast.Div() | ast.FloorDiv() as operator, right):
+                return self._scale(left, operator, right)
             case ast.Name(name):
-                return UNSCALED if isinstance(self.variables.get(name), Decimal | float) else None
+                return self.assigned.get(name)
             case ast.Compare():
                 return None
             case _:
                 units = set(map(self.unit_of, _list_operands(node))) - {None}
                 return units.pop() if len(units) == 1 else None
+
+    def _scale(self, node: ast.expr, operator: ast.operator, factor: ast.expr) -> Unit | None:
+        """Return the unit of a scaled number times or over a constant. A power of ten may convert it."""
+        unit, value = self.unit_of(node), self._value_of(factor)
+        if unit is None or not unit.decimals or not isinstance(value, int | float | Decimal):
+            return None
+        is_fraction = unit.is_fraction or isinstance(operator, ast.Div) or not isinstance(value, int)
+        if Decimal(str(value)).normalize().as_tuple().digits == (1,):
+            return None
+        return Unit(unit.decimals, is_fraction)
+
+    def _decimals_of_result(self, node: ast.expr) -> int | None:
+        match node:
+            case ast.Call(ast.Attribute(attr="result"), [named]):
+                phase = self._value_of(named)
+                return phase.decimals if isinstance(phase, PhaseReference) else None
+            case _:
+                return None
+
+    def _value_of(self, node: ast.expr) -> object:
+        """Return the value of a literal, a global variable or an attribute of one. Return None for anything else."""
+        match node:
+            case ast.Constant(value):
+                return value
+            case ast.Call(
+                ast.Name("Decimal") | ast.Attribute(attr="Decimal"), [ast.Constant(str() | int() as text)]
+            ):
+                with suppress(InvalidOperation):
+                    return Decimal(text)
+            case ast.Name(name) if name not in self.assigned:
+                return self.variables.get(name)
+            case ast.Attribute(owner, name):
+                return read_attribute(self._value_of(owner), name)
+        return None
 
 
 def _list_operands(node: ast.expr) -> list[ast.expr]:

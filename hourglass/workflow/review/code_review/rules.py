@@ -93,12 +93,12 @@ LOOP_VARIABLE = CodeRule(
 )
 DROPPED_CONDITION = CodeRule(
     "dropped_condition",
-    "is evaluated by Python when the file loads, so only one side becomes the condition",
+    "is evaluated by Python before the condition is built, so only one side becomes the condition",
     "write `all_of(…)` for `and`, and `any_of(…)` for `or`",
 )
 MIXED_UNITS = CodeRule(
     "units",
-    "mixes a result that is scaled by its `decimals` with a number that is not",
+    "mixes a result that is scaled by its `decimals` with a number in another unit or of another type",
     "convert the result, as in `price.to_decimal(ctx.result(price))`",
 )
 NEVER_MATCHES = CodeRule(

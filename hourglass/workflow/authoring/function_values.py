@@ -1,0 +1,59 @@
+"""Runs a condition's function, and turns its value into a condition that means what the author wrote.
+
+The compiler can only guess what a function reads and returns. This module checks the value itself, so that a wrong
+guess raises an error and never decides a branch.
+"""
+
+from typing import Any
+
+from hourglass.workflow.authoring.authored_phase import Phase, When, call_when_function
+from hourglass.workflow.authoring.comparisons import find_misread_comparisons
+from hourglass.workflow.authoring.phase_lists import Phases
+from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
+from hourglass.workflow.conditions.forms import NEVER
+from hourglass.workflow.conditions.trigger_conditions import (
+    Always,
+    Condition,
+    ResultCompare,
+    ResultDelivered,
+    TriggerError,
+    leaves_of,
+)
+from hourglass.workflow.encoding.value_codecs import type_name
+from hourglass.workflow.handler.context import Context
+from hourglass.workflow.rules import Rules
+
+
+async def run_function(
+    function: When, phase: Phase[Any], phases: Phases, context: Context, rules: Rules
+) -> Condition:
+    """Return the function's condition, before any rewriting. Raises TriggerError, or the function's own exception."""
+    given = await call_when_function(function, context, is_strict=rules >= Rules.CHECKED)
+    if isinstance(given, NonEmptyResult):
+        _check_dependency(given.phase_index, phases, context)
+        return given(context)
+    if isinstance(given, int | list | dict | set) or type(given) is str:
+        return Always() if given else NEVER
+    if not isinstance(given, Condition | Phase):  # A tuple or a zero word would be true, and None is a slip.
+        raise TriggerError(
+            f"the condition's function returned {type_name(given)}, not a bool or a condition: return a comparison."
+        )
+    condition = to_condition(given)
+    for leaf in leaves_of(condition):
+        if isinstance(leaf, ResultCompare | ResultDelivered):
+            if leaf.workflow not in ("", *(other.workflow for other in phases)):
+                raise TriggerError(
+                    f"the condition names a phase of workflow {leaf.workflow!r}: compare `ctx.result(…)` instead."
+                )
+            _check_dependency(leaf.phase_index, phases, context)
+    for text in find_misread_comparisons(phase, condition, phases) if rules >= Rules.CHECKED else ():
+        raise TriggerError(text)
+    return condition
+
+
+def _check_dependency(index: int, phases: Phases, context: Context) -> None:
+    if index not in context.results:
+        name = repr(phases[index].name) if index < len(phases) else f"number {index}"
+        raise TriggerError(
+            f"the condition tests phase {name}, which it does not wait for: list it in `after`."
+        )

@@ -1,0 +1,184 @@
+"""A condition's function decides its branch as Python would, or fails loudly. It never skips the branch in silence."""
+
+from itertools import product
+
+import pytest
+from meaning.comparison import following
+from meaning.test_known_cases import check_paths, list_findings, load
+from support.waiting import on_virtual_time
+
+from hourglass import Workflow, result_below
+from hourglass.errors import DefinitionError, HandlerError
+from hourglass.testing.handlers import context_for
+from hourglass.workflow.authoring.compiling import run_when_function
+from hourglass.workflow.rules import STATED_RULES, Rules
+
+HOLDERS = """
+from dataclasses import dataclass
+from typing import NamedTuple
+SMALL, TINY = result_below(n, 10), result_below(n, 3)
+@dataclass(slots=True)
+class Market:
+    price: object
+    def is_small(self, ctx): return ctx.result(self.price) < 10
+    def due(self, ctx): return at_time(ctx.chain.time + 60)
+    def is_open(self, ctx): return ctx.chain.time > 5
+class Pair(NamedTuple):
+    price: object
+class Terms:
+    PRICE = n
+    @staticmethod
+    def small(): return result_below(n, 10)
+eth, pair = Market(n), Pair(n)
+def if_safe(ctx):
+    if n:
+        return result_below(n, 10)
+    return False
+"""
+LATE = """
+@flow.immediate(timeout=60)
+async def late(ctx: Context) -> list[int]:
+    return [7] * int(ctx.payload)
+"""
+FUNCTIONS = (
+    "lambda ctx: SMALL",
+    "lambda ctx: SMALL if ctx.payload else TINY",
+    "lambda ctx: eth.price < 10",
+    "lambda ctx: pair.price < 10",
+    "lambda ctx: Terms.PRICE < 10",
+    "lambda ctx: Terms.small()",
+    "lambda ctx: eth.is_small(ctx)",
+    "eth.is_small",
+    "lambda ctx, *, price=n: price < 10",
+    "lambda ctx: [1] * (ctx.result(n) < 10)",
+)
+
+
+@pytest.fixture(autouse=True)
+def latest_rules():
+    with following(Rules.CHECKED):
+        yield
+
+
+@pytest.mark.parametrize(("function", "options"), list(product(FUNCTIONS, ("", ", timeout='5m'"))))
+@on_virtual_time
+async def test_a_function_decides_wherever_its_phase_is_kept(function, options):
+    flow = load(f"act = when({function}{options}); rest = otherwise(act)", "Uint256", HOLDERS).flow
+    await check_paths(flow, {5: "act", 10: "rest", 2**256 - 1: "rest"})
+
+
+@on_virtual_time
+async def test_a_function_may_return_found_of_a_list():
+    flow = load("act = when(lambda ctx: found(late), timeout=60)", "int", LATE).flow
+    await check_paths(flow, {1: "late act", 0: "late"})
+
+
+async def decide(function, helpers=HOLDERS):
+    module = load(f"act = when({function}, timeout='5m')", "int", helpers)
+    test = module.flow.phases[1]
+    assert test.name == "act_condition"  # Its failure ends the execution.
+    return await test.handler(context_for(test, results={module.n: 5} if test.settings.after else {}))
+
+
+@pytest.mark.parametrize(
+    ("function", "cause"),
+    [
+        ("lambda ctx: result_below(0, 10)", "tests phase 'n', which it does not wait for"),
+        ("lambda ctx: ctx.result(n) and None", "returned None"),
+        ("lambda ctx: (ctx.result(n) > 10,)", "returned tuple"),
+        ("if_safe", "tests the phase 'n' itself"),
+    ],
+)
+async def test_a_value_that_cannot_decide_raises_an_error(function, cause):
+    with pytest.raises((DefinitionError, HandlerError), match=cause):
+        await decide(function)
+
+
+async def test_a_phase_of_another_workflow_is_not_read_by_its_index():
+    other = "other = Workflow('other', operator_set=1, threshold='66.67%')\n"
+    other += "@other.immediate(timeout=60)\nasync def price(ctx: Context) -> int:\n    return 200\n"
+    with pytest.raises(DefinitionError, match="a phase of workflow 'other'"):
+        await decide("lambda ctx: all_of(n > 0, price < 97)", other)
+
+
+def test_validate_finds_a_phase_that_a_def_uses_as_a_truth_value():
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.immediate(timeout=60)
+    async def is_safe(ctx) -> bool:
+        return False
+
+    @flow.immediate(timeout=60)
+    async def price(ctx) -> int:
+        return 90
+
+    def is_cheap(ctx):
+        return is_safe and result_below(price, int(ctx.payload))
+
+    @flow.when(is_cheap)
+    async def buy(ctx) -> int:
+        return 1
+
+    assert "dropped_condition" in list_findings(flow)
+
+
+@pytest.mark.parametrize(
+    ("phases", "remedy"),
+    [
+        (
+            (
+                "buy = when(lambda ctx: ctx.payload == b'1'); sell = when(lambda ctx: ctx.payload == b'2'); "
+                "last = join([buy, sell])"
+            ),
+            "test the execution's inputs in code",
+        ),
+        (
+            "review = when(n > 10); pay = when(lambda ctx: ctx.payload == b'1' or ctx.result(review) > 0)",
+            r"has_result\(review\)",
+        ),
+        ("extra = when(n > 10); pay = when(lambda ctx: any_of(n < 3, extra > 0))", r"has_result\(extra\)"),
+        ("pay = when(lambda ctx: ctx.http.get('https://api.example'), timeout=60)", "computed once"),
+        ("pay = when(eth.is_open, timeout=60)", "computed once"),
+    ],
+)
+def test_a_function_that_would_be_skipped_in_silence_does_not_load(phases, remedy):
+    with pytest.raises(DefinitionError, match=remedy):
+        load(phases, "int", HOLDERS).flow.compile()
+
+
+def test_a_join_after_found_of_a_list_and_its_opposite_does_not_load():
+    phases = "chase = when(found(late)); close = when(lambda ctx: not ctx.result(late)); last = join([chase, close])"
+    with pytest.raises(DefinitionError, match="test 'late' in code"):
+        load(phases, "int", LATE).flow.compile()
+
+
+@pytest.mark.parametrize("rules", STATED_RULES)
+def test_a_method_that_returns_a_wait_is_a_wait(rules):
+    with following(rules):
+        flow = load("act = when(lambda ctx: eth.due(ctx), timeout='5m')", "int", HOLDERS).flow
+        assert [phase.name for phase in flow.compile().phases] == ["n", "act"]
+        assert not flow._is_corrected
+
+
+@pytest.mark.parametrize("function", ["lambda ctx: all_of(SMALL, at_time(5))", "lambda ctx: n < 10"])
+@pytest.mark.parametrize("kind", ["Uint256", "Uint64"])
+@on_virtual_time
+async def test_a_project_without_rules_compares_an_unsigned_result_in_a_function(function, kind):
+    with following(Rules.UNSTATED):
+        flow = load(f"act = when({function}, after=[n], timeout='5m')", kind, HOLDERS).flow
+        await check_paths(flow, {5: "act", 2 ** int(kind[4:]) - 1: ""})
+
+
+async def test_a_published_function_still_cannot_compare_an_unsigned_result_with_an_operator():
+    with following(Rules.AS_PUBLISHED):
+        module = load("act = when(lambda ctx: n < 10, timeout='5m')", "Uint256")
+        act = module.flow.phases[1]
+        context = context_for(act, results={module.n: 2**256 - 1})
+        with pytest.raises(DefinitionError, match="only an int or a Decimal"):
+            await run_when_function(act.when, act, module.flow.phases, context, Rules.AS_PUBLISHED)
+
+
+@on_virtual_time
+async def test_an_operator_never_tests_the_sign_of_a_uint256():
+    with following(Rules.UNSTATED):
+        await check_paths(load("act = when(n >= 0)", "Uint256").flow, {2**256 - 1: "act"})

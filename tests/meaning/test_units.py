@@ -1,0 +1,89 @@
+"""A comparison of results with `decimals` is right, raises an error, or is reported by `validate`."""
+
+import runpy
+from contextlib import suppress
+from decimal import Decimal
+from itertools import product
+
+import pytest
+from meaning.comparison import following
+from meaning.test_known_cases import list_findings
+
+from hourglass.errors import HandlerError
+from hourglass.testing.handlers import context_for
+from hourglass.workflow.rules import Rules
+
+SOURCE = """
+from decimal import Decimal
+from hourglass import Context, Workflow
+flow = Workflow("flow", operator_set=1, threshold="66.67%")
+FLOOR = Decimal("0.97")
+class Terms:
+    FLOOR = Decimal("0.97")
+@flow.immediate(timeout=60, decimals=2)
+async def a(ctx: Context) -> Decimal: ...
+@flow.immediate(timeout=60, decimals=2)
+async def b(ctx: Context) -> Decimal: ...
+@flow.immediate(timeout=60, decimals=8)
+async def fine(ctx: Context) -> Decimal: ...
+@flow.immediate(after=[a, b, fine], timeout=60)
+async def is_below(ctx: Context) -> bool:
+    return {}
+"""
+LOW = (
+    "ctx.result(a)",
+    "abs(-ctx.result(a))",
+    "min(ctx.result(a), ctx.result(b))",
+    "(ctx.result(a) + ctx.result(b)) / 2",
+    "(ctx.result(a) + ctx.result(b)) // 2",
+    "Decimal(ctx.result(a))",
+    "float(ctx.result(a))",
+    "ctx.result(b) * Decimal('0.9')",
+    "0.9 * ctx.result(b)",
+)
+"""Expressions that stand for about 0.9."""
+HIGH = ("Decimal('0.97')", "0.97", "FLOOR", "Terms.FLOOR", "fine.to_decimal(ctx.result(fine))")
+"""Expressions for 0.97."""
+MIXED = [*product(LOW, HIGH), ("ctx.result(a)", "1"), ("ctx.result(a)", "Decimal(ctx.payload.decode())")]
+RIGHT = (
+    "a.to_decimal(ctx.result(a)) < FLOOR",
+    "a.to_decimal(ctx.result(a)) < fine.to_decimal(ctx.result(fine))",
+    "ctx.result(a) < ctx.result(b)",
+    "ctx.result(a) < 97",
+    "ctx.result(a) / 100 < 0.97",
+    "ctx.result(a) * Decimal('0.01') < FLOOR",
+    "ctx.result(a) * 10**6 < ctx.result(fine)",
+    "ctx.result(a) / ctx.result(b) < 0.99",
+    "ctx.result(a) * 100 < ctx.result(b) * 99",
+    "(ctx.result(a) + ctx.result(b)) // 2 < 97",
+)
+
+
+async def judge(expression, folder):
+    """Return the handler's result or None for an error, and whether `validate` reports the expression."""
+    (file := folder / f"workflow_{len(list(folder.iterdir()))}.py").write_text(SOURCE.format(expression))
+    with following(Rules.CHECKED):
+        names, outcome = runpy.run_path(str(file)), None
+        results = {names["a"]: 90, names["b"]: 92, names["fine"]: int(Decimal("0.97").scaleb(8))}
+        with suppress(HandlerError, TypeError):
+            outcome = await names["is_below"].handler(
+                context_for(names["is_below"], results=results, payload=b"0.97")
+            )
+        return outcome, "units" in list_findings(names["flow"])
+
+
+async def test_validate_reports_each_comparison_that_mixes_units(tmp_path):
+    spellings = [text for low, high in MIXED for text in (f"{low} < {high}", f"{high} > {low}")]
+    assert [text for text in spellings if not (await judge(text, tmp_path))[1]] == []
+
+
+@pytest.mark.parametrize(
+    "expression", ["ctx.result(fine) < ctx.result(a)", "ctx.result(a) - ctx.result(fine) < 0"]
+)
+async def test_results_with_different_decimals_do_not_mix(expression, tmp_path):
+    assert await judge(expression, tmp_path) == (None, True)
+
+
+@pytest.mark.parametrize("expression", RIGHT)
+async def test_a_right_comparison_holds_and_is_not_reported(expression, tmp_path):
+    assert await judge(expression, tmp_path) == (True, False)
