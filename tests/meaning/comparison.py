@@ -12,8 +12,9 @@ from meaning.interpreter import STOPPED, Interpreter, KnownWorld, has_result
 from meaning.programs import Compare, Found, leaves
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.gate_checks import find_faults
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
 from hourglass.workflow.rules import Rules, pin_rules
 
 NEVER_RUNS = "could never run"
@@ -36,6 +37,9 @@ REFUSALS = {
     "NonEmptyResult": "when=lambda ctx",
     "would not run at all while": "has_result",
     "may exclude each other": "otherwise",
+    "neither it nor": "run_if_skipped=True",
+    "has more than the": "round it",
+    "more than 16 conditions": "split the phase",
     "nested more than": "flatten them",
     "only operators can check": "remove `triggered_by",
     "which only operators can check": "remove `triggered_by",
@@ -59,7 +63,7 @@ def build(source):
     return module, module.flow.compile()
 
 
-async def compare(machine, steps, rules, seed, paths=None, executions=3):
+async def compare(machine, steps, rules, seed, paths=None, executions=4):
     """Check one workflow. `paths` is given for an ordinary one, which must load unless a phase can never run."""
     source, interpreter = sources.write(steps), Interpreter(steps, rules >= Rules.CHECKED)
     counts["workflows"] += 1
@@ -86,11 +90,11 @@ async def _compare(machine, source, interpreter, rules, random, paths, execution
         with following(Rules.AS_PUBLISHED):
             assert build(source)[1] == definition, "an agent would load another definition"
     if rules is Rules.UNSTATED and _may_be_misread(steps):
-        assert "misread_comparison" in {finding.rule for finding in find_meaning_warnings(module.flow)}
+        assert "misread_comparison" in {fault.rule for fault in find_faults(module.flow.phases, rules)}
         return
+    _check_waiting(module, definition, interpreter)
     workflow_id = await register(machine, definition)
-    for _ in range(executions):
-        scenario = choose_scenario(tuple(steps.values()), random, may_fail=paths is None)
+    for scenario in _choose_scenarios(interpreter, random, paths is None, executions):
         execution = Execution(machine, module, steps, scenario)
         await execution.run(workflow_id)
         ends, started = interpreter.run(scenario)
@@ -112,6 +116,42 @@ async def _compare(machine, source, interpreter, rules, random, paths, execution
             assert started == _run_as_python(interpreter, paths, scenario), scenario
 
 
+def _check_waiting(module, definition, interpreter):
+    """Check what each phase waits for, which one order of results would seldom show."""
+    for name in interpreter.steps:
+        stored = definition.phases[getattr(module, name).index]
+        awaited = list(stored.dependencies)
+        for index in awaited:  # the list grows
+            awaited += [other for other in definition.phases[index].dependencies if other not in awaited]
+        names = {definition.phases[index].name for index in awaited} & interpreter.steps.keys()
+        assert names == set(interpreter.in_order(interpreter.waits_for(name))), name
+        assert stored.metadata.endswith(EARLIER_EVENTS_MARKER) == interpreter.sees_earlier_events(name), name
+
+
+def _choose_scenarios(interpreter, random, may_fail, count):
+    """Return those of many scenarios that add the most new ways in which a phase and those before it end."""
+
+    def list_ways(scenario):
+        ends = {name: has_result(end) or end for name, end in interpreter.run(scenario)[0].items()}
+        if STOPPED in ends.values():
+            return {STOPPED}
+        return {
+            (name, end, tuple(ends[other] for other in sorted(interpreter.waits_for(name))))
+            for name, end in ends.items()
+        }
+
+    scenarios = [
+        choose_scenario(tuple(interpreter.steps.values()), random, may_fail) for _ in range(8 * count)
+    ]
+    candidates, covered = [(scenario, list_ways(scenario)) for scenario in scenarios], set()
+    for _ in range(count):
+        scenario, ways = candidates.pop(
+            max(range(len(candidates)), key=lambda at: len(candidates[at][1] - covered))
+        )
+        covered |= ways
+        yield scenario
+
+
 def _run_as_python(interpreter, paths, scenario):
     """Return the phases that nested `if` statements would run, to check the interpreter itself."""
     ends, world = {name: (value,) for name, value in scenario.values.items()}, KnownWorld(scenario)
@@ -129,10 +169,19 @@ def _check_refusal(detail, interpreter, rules, is_ordinary):
     counts[f"refused: {reason}"] += 1
     if reason == NEVER_RUNS:
         name = re.search(r"phase '(p\d+)", detail)[1]
-        assert not interpreter.can_run(name), detail
+        assert not interpreter.can_run(name) or _fails_where_it_should_skip(interpreter), detail
     elif is_ordinary and not (rules is Rules.UNSTATED and _finds_unsigned(interpreter)):
         # Without `rules`, an observation is not skipped, so a delivery after one must list the branch.
         assert (rules, "it can deliver" in detail) == (Rules.UNSTATED, True), detail
+
+
+def _fails_where_it_should_skip(interpreter):
+    """Return True for a wait in a branch that cannot be skipped. The compiler may refuse a later phase first."""
+    return any(
+        interpreter.is_guarded(name)
+        and (step.kind == "source" or (step.kind == "conditional" and not step.skip_if_unmet))
+        for name, step in interpreter.steps.items()
+    )
 
 
 def _may_be_misread(steps):

@@ -25,6 +25,9 @@ from meaning.programs import (
 )
 
 MAX_PHASES = 16
+CHOICES = st.binary(min_size=1_024, max_size=1_024).map(iter)
+"""One byte for each choice. Given separate draws, Hypothesis would spend most examples on near copies of a few."""
+RARE_OPTIONS = ("function", "wait", "run_if_skipped", "continue", "fallback", "reads", "linked")
 NUMBERS = ("int", "int", "bool", "Uint256", "Uint64", "Decimal")
 TYPES = (*NUMBERS, "str", "bytes", "list[int]", "Verdict")
 SYMBOLS = ("<", "<=", ">", ">=", "==", "!=")
@@ -37,6 +40,7 @@ CONSTANTS = {
 }
 ODD_CONSTANTS = (1, 0, -1, 2**64, 2**255, 2**256, Decimal(1), Decimal("0.975"))
 """Constants for any type, which may be outside its range or in another unit."""
+SHARED_EVENT = Wait(99, "event")
 SAMPLES = {
     "str": ("", "a", "thirty-two bytes, as is one word"),
     "bytes": (b"", b"\0", bytes(31) + b"\1"),
@@ -48,23 +52,28 @@ SAMPLES = {
 class Writer:
     """Draws one workflow. Each list of options begins with the simplest, to which Hypothesis shrinks."""
 
-    draw: object
+    choices: object
     steps: dict = field(default_factory=dict)
     makes_slips = False
 
-    def pick(self, options):
-        return options[self.draw(st.integers(0, len(options) - 1))] if len(options) > 1 else options[0]
+    def __post_init__(self):
+        # Rare options must also meet each other, so each workflow favours a few of them.
+        self.favoured = {option for option in RARE_OPTIONS if self.sometimes(4)}
+        self.types = self.pick((TYPES, TYPES, ("int",), ("Uint256", "bool")))
 
-    def sometimes(self, one_in):
-        return self.draw(st.integers(0, one_in - 1)) == one_in - 1
+    def pick(self, options):
+        return options[next(self.choices, 0) * len(options) // 256]
+
+    def sometimes(self, one_in, option=None):
+        one_in = 2 if option and option in self.favoured else one_in
+        return self.pick(range(one_in)) == one_in - 1
 
     def some_of(self, names, most):
         count = self.pick(range(1, most + 1)) if names else 0
         return tuple(dict.fromkeys(self.pick(names[::-1]) for _ in range(count)))
 
     def add(self, kind, **fields):
-        name, bits = f"p{len(self.steps)}", self.draw(st.integers(0, 2 ** len(STYLES) - 1))
-        style = frozenset(each for at, each in enumerate(STYLES) if bits >> at & 1)
+        name, style = f"p{len(self.steps)}", frozenset(each for each in STYLES if self.sometimes(3))
         self.steps[name] = Step(name, kind, style=style, **fields)
         return name
 
@@ -90,7 +99,7 @@ class Writer:
     def decided_condition(self, names):
         """A condition that needs no wait, on phases with these names."""
         numbers = [name for name in names if self.steps[name].type in NUMBERS]
-        if not numbers or self.sometimes(6):
+        if not numbers or self.sometimes(6, "function"):
             return Function(self.condition_on(names, 1, in_python=True), "test")
         return self.condition_on(numbers)
 
@@ -110,7 +119,9 @@ class BlockWriter(Writer):
         kinds = ("immediate", "immediate", "coordination", "aggregation")[: 4 if after else 3]
         kind, reads = self.pick(kinds), after[:2]
         delivers = kind != "coordination" and self.sometimes(5)
-        name = self.add_in(path, kind, type=self.pick(TYPES), after=after, reads=reads, delivers=delivers)
+        name = self.add_in(
+            path, kind, type=self.pick(self.types), after=after, reads=reads, delivers=delivers
+        )
         scope.append(name)
         return name
 
@@ -161,7 +172,7 @@ class BlockWriter(Writer):
 @st.composite
 def ordinary_workflows(draw):
     """Return the steps of nested statements, and each step's path."""
-    writer = BlockWriter(draw)
+    writer = BlockWriter(draw(CHOICES))
     writer.block((), (), [], writer.pick(range(4, MAX_PHASES + 1)), 0)
     return tuple(writer.steps.values()), writer.paths
 
@@ -182,6 +193,8 @@ class GraphWriter(Writer):
         names = self.readable()
         comparable = [name for name in self.usable() if self.is_comparable(self.steps[name])]
         form = self.pick(("decided",) * 5 + ("wait", "wait", "function", "any") * may_wait)
+        if may_wait and (favoured := sorted(self.favoured & {"function", "wait"})) and self.sometimes(2):
+            form = self.pick(favoured)
         if form == "function" and is_branch and names:
             shape = self.pick(("test", "bool", "condition"))
             if shape == "condition" and (numbers := [name for name in comparable if name in names]):
@@ -195,7 +208,9 @@ class GraphWriter(Writer):
             )  # may be a list's `found`, or a comparison of a dataclass
         delivering = [name for name in names if self.steps[name].delivers]
         wait = (
-            Wait(len(self.steps) + 1, self.pick(("time", "block", "event", "call")))
+            self.pick(
+                (SHARED_EVENT, Wait(len(self.steps) + 1, self.pick(("time", "block", "event", "call"))))
+            )
             if form == "wait"
             else None
         )
@@ -235,8 +250,8 @@ class GraphWriter(Writer):
         ]
         if not names or (kind == "otherwise" and not branches):
             kind = self.pick(("immediate", "coordination"))
-        is_linked = kind not in ("when", "otherwise") or self.sometimes(3)
-        fields = {"type": self.pick(TYPES), "after": self.some_of(names, 3) if is_linked else ()}
+        is_linked = kind not in ("when", "otherwise") or self.sometimes(3, "linked")
+        fields = {"type": self.pick(self.types), "after": self.some_of(names, 3) if is_linked else ()}
         if kind in ("when", "conditional") or (kind == "otherwise" and self.sometimes(2)):
             fields["condition"] = self.any_condition(True, kind != "conditional")
             fields["condition"] = self.with_indices(fields["condition"], fields["after"])
@@ -244,7 +259,7 @@ class GraphWriter(Writer):
             fields["condition"] = self.any_condition(False, False)
         fields["previous"] = self.pick(branches[::-1]) if kind == "otherwise" else None
         fields["skip_if_unmet"] = kind in ("conditional", "source") and not self.sometimes(3)
-        fields["run_if_skipped"] = kind != "otherwise" and self.sometimes(8)
+        fields["run_if_skipped"] = kind != "otherwise" and self.sometimes(8, "run_if_skipped")
         if (
             fields["run_if_skipped"]
             and getattr(function := fields.get("condition"), "form", "condition") != "condition"
@@ -252,12 +267,12 @@ class GraphWriter(Writer):
             fields["condition"] = replace(function, checks=tuple(named_phases(function.test)))
         fields["delivers"] = kind not in ("continuous", "monitor") and self.sometimes(6)
         fields["on_failure"], fields["attempts"] = (
-            self.pick(("fail",) * 5 + ("continue",)),
+            "continue" if self.sometimes(6, "continue") else "fail",
             1 + self.sometimes(12),
         )
         if kind in ("when", "otherwise") and self.is_wait(fields.get("condition")) and not self.sometimes(10):
             fields["on_failure"], fields["attempts"] = "fail", 1
-        is_read = kind in ("when", "otherwise") and self.sometimes(3)
+        is_read = kind in ("when", "otherwise") and self.sometimes(4, "reads")
         readable = self.readable()
         fields["reads"] = (
             self.some_of(readable, 2) if is_read else tuple(n for n in fields["after"] if n in readable)
@@ -270,7 +285,7 @@ class GraphWriter(Writer):
             sources = tuple(name for name in fields["reads"] if self.steps[name].type == "int")
             kind, fields = ("combine", {"after": sources}) if sources else ("immediate", fields)
         name = self.add(kind, **fields)
-        if kind in ("immediate", "coordination", "conditional", "source") and self.sometimes(5):
+        if kind in ("immediate", "coordination", "conditional", "source") and self.sometimes(5, "fallback"):
             self.add_fallback(self.steps[name])
 
     def is_wait(self, condition):
@@ -285,13 +300,17 @@ class GraphWriter(Writer):
         """Name a listed phase by its index at times, which the author may do for a phase without `decimals`."""
         is_listed = isinstance(condition, Compare) and condition.phase in after
         is_signed = is_listed and type(condition.value) is int and condition.value < 2**255
+        is_signed = is_signed and self.steps[condition.phase].type != "Decimal"
         return replace(condition, spelling="index") if is_signed and self.sometimes(2) else condition
 
     def add_fallback(self, primary):
         after = tuple(dict.fromkeys((*primary.after, *named_phases(primary.condition))))
         options = {"after": after, "type": primary.type, "run_if_skipped": primary.run_if_skipped}
         options["delivers"] = primary.delivers
-        fallback = self.add("immediate", on_failure=self.pick(("fail", "continue")), **options)
+        waits = self.sometimes(10, "wait")
+        options |= {"condition": SHARED_EVENT} if waits else {}
+        kind = "conditional" if waits else "immediate"
+        fallback = self.add(kind, on_failure=self.pick(("fail", "continue")), **options)
         self.steps[primary.name] = replace(primary, on_failure=fallback)
         if self.sometimes(5):
             self.add_fallback(self.steps[fallback])
@@ -299,7 +318,7 @@ class GraphWriter(Writer):
 
 @st.composite
 def any_workflows(draw):
-    writer = GraphWriter(draw)
+    writer = GraphWriter(draw(CHOICES))
     for _ in range(writer.pick(range(2, 11))):
         writer.add_any()
     return tuple(writer.steps.values())

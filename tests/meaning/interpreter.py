@@ -63,6 +63,21 @@ class Interpreter:
     def waits_for_previous(self, step):
         return self.waits_for(step.previous) if step.previous else ()
 
+    def sees_earlier_events(self, name):
+        """True if the phase waits for an event, for which no phase before it and no fallback of one waits."""
+        before = set(self.in_order(self.waits_for(name)))
+        for other, step in self.steps.items():
+            before |= {step.on_failure} & self.steps.keys() if other in before else set()
+        own, *others = (
+            {
+                leaf
+                for leaf, _ in leaves(self.steps[other].condition)
+                if getattr(leaf, "spelling", "") == "event"
+            }
+            for other in (name, *before)
+        )
+        return self.has_rules_2 and bool(own) and not any(own & events for events in others)
+
     def in_order(self, names):
         """The phases with all that they wait for. A phase only names earlier ones."""
         needed = set(names)
@@ -121,7 +136,8 @@ class Interpreter:
                 has_result(ends[name]) for name in needed
             ):
                 return False
-            if self.decide(previous.condition, ends, world, previous.name) is not False:
+            judge = self.holds if previous.run_if_skipped else self.decide
+            if judge(previous.condition, ends, world, previous.name) is not False:
                 return False
         if step.run_if_skipped:
             return True

@@ -4,11 +4,12 @@ from itertools import product
 
 import pytest
 from meaning.comparison import following
-from meaning.test_known_cases import check_paths, list_findings, load
+from meaning.test_known_cases import check_paths, load
 from support.waiting import on_virtual_time
 
 from hourglass import Workflow, result_below
 from hourglass.errors import DefinitionError, HandlerError
+from hourglass.operations.review.offline import offline_findings
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.authoring.compiling import run_when_function
 from hourglass.workflow.rules import STATED_RULES, Rules
@@ -30,6 +31,9 @@ class Terms:
     @staticmethod
     def small(): return result_below(n, 10)
 eth, pair = Market(n), Pair(n)
+def or_zero(ctx, phase):
+    try: return ctx.result(phase)
+    except LookupError: return 0
 def if_safe(ctx):
     if n:
         return result_below(n, 10)
@@ -49,6 +53,7 @@ FUNCTIONS = (
     "lambda ctx: Terms.small()",
     "lambda ctx: eth.is_small(ctx)",
     "eth.is_small",
+    "lambda ctx: all(ctx.result(phase) < 10 for phase in (n,))",
     "lambda ctx, *, price=n: price < 10",
     "lambda ctx: [1] * (ctx.result(n) < 10)",
 )
@@ -101,7 +106,7 @@ async def test_a_phase_of_another_workflow_is_not_read_by_its_index():
         await decide("lambda ctx: all_of(n > 0, price < 97)", other)
 
 
-def test_validate_finds_a_phase_that_a_def_uses_as_a_truth_value():
+def test_validate_finds_a_phase_that_code_tests_instead_of_its_result():
     flow = Workflow("flow", operator_set=1, threshold="66.67%")
 
     @flow.immediate(timeout=60)
@@ -117,9 +122,16 @@ def test_validate_finds_a_phase_that_a_def_uses_as_a_truth_value():
 
     @flow.when(is_cheap)
     async def buy(ctx) -> int:
-        return 1
+        return 1 if is_safe else 0
 
-    assert "dropped_condition" in list_findings(flow)
+    @flow.when(lambda ctx: price == 90)
+    async def sell(ctx) -> int:
+        return sum(1 for price in (ctx.result(is_safe),) if price)
+
+    findings = [
+        finding for finding in offline_findings(flow, flow.compile(), ()) if finding.rule == "phase_as_value"
+    ]
+    assert [finding.severity.name for finding in findings] == ["ERROR"] * 3
 
 
 @pytest.mark.parametrize(
@@ -138,6 +150,19 @@ def test_validate_finds_a_phase_that_a_def_uses_as_a_truth_value():
         ),
         ("extra = when(n > 10); pay = when(lambda ctx: any_of(n < 3, extra > 0))", r"has_result\(extra\)"),
         ("pay = when(lambda ctx: ctx.http.get('https://api.example'), timeout=60)", "computed once"),
+        ("extra = when(n > 10); pay = when(lambda ctx: or_zero(ctx, extra) < 3)", r"has_result\(extra\)"),
+        (
+            "extra = when(n > 10); pay = when(lambda ctx, by={1: n, 2: extra}: ctx.result(by[ctx.result(n)]) > 0)",
+            r"has_result\(extra\)",
+        ),
+        (
+            "high = when(n > 10); low = otherwise(high); pay = when(lambda ctx: ctx.result(high) or ctx.result(low))",
+            "unless it checks `ctx.has_result`",
+        ),
+        (
+            "high = when(n > 10); low = when(lambda ctx: not ctx.has_result(high)); last = join([high, low])",
+            "by whether the other has a result",
+        ),
         ("pay = when(eth.is_open, timeout=60)", "computed once"),
     ],
 )

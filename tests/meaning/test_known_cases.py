@@ -124,6 +124,11 @@ CASES = {
         "upper = when(n >= 2**255); lower = otherwise(upper)",
         {2**255 - 1: "lower", 2**255: "upper"},
     ),
+    "a uint256 beside 2**255 in a wait": (
+        "Uint256",
+        "upper = when(all_of(n >= 2**255, at_time(5)), timeout=60); lower = when(not_(n >= 2**255))",
+        {2**255 - 1: "lower", 2**255: "upper"},
+    ),
     "a function that returns a bool": (
         "Verdict",
         "act = when(lambda ctx: ctx.result(n).confidence >= 80); rest = otherwise(act)",
@@ -194,6 +199,14 @@ LATEST_CASES = {
         "second = when(n > 10); done = when(second > 0); undo = otherwise(done); odd = when(not_(second > 0))",
         {5: "", 15: "second done"},
     ),
+    "the alternative to a branch that counts a missing result as false": (
+        "second = when(n > 10); done = when(any_of(n < 3, second > 0), run_if_skipped=True); undo = otherwise(done)",
+        {1: "done", 5: "undo", 15: "second done"},
+    ),
+    "no arm after a skipped phase that the branch both lists and tests": (
+        "outer = when(n > 10); done = when(all_of(n > 20, outer > 0), after=[outer]); undo = otherwise(done)",
+        {5: "", 15: "outer undo", 25: "outer done"},
+    ),
     "a function that builds a condition on results": (
         "act = when(lambda ctx: result_above(n, 10)); rest = otherwise(act)",
         {15: "act", 5: "rest"},
@@ -237,6 +250,12 @@ def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
 )
 def test_a_function_that_would_silently_skip_a_phase_is_refused(latest_rules, phases, remedy):
     with pytest.raises(DefinitionError, match=remedy):
+        load(phases).flow.compile()
+
+
+def test_an_alternative_that_a_missing_result_could_skip_with_its_branch_is_refused(latest_rules):
+    phases = "second = when(n > 10); done = when(any_of(n < 3, second > 0)); undo = otherwise(done)"
+    with pytest.raises(DefinitionError, match="neither it nor 'done' would run if 'second' has no result"):
         load(phases).flow.compile()
 
 

@@ -17,12 +17,10 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.review.code_review.dropped_conditions import (
-    review_condition_functions,
-    review_conditions,
-)
+from hourglass.workflow.review.code_review.dropped_conditions import review_conditions
 from hourglass.workflow.review.code_review.loop_variables import review_loops
 from hourglass.workflow.review.code_review.mixed_units import review_units
+from hourglass.workflow.review.code_review.phases_as_values import review_phase_values
 from hourglass.workflow.review.code_review.review import review_code
 from hourglass.workflow.review.definition_warnings import Finding, Severity, find_definition_warnings
 from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
@@ -51,7 +49,7 @@ def offline_findings(
         *review_code(workflow, _read_source, workflow.hosts, loaded_declarations.values()),
         *review_loops(workflow, _read_source),
         *review_conditions(workflow, _read_source),
-        *review_condition_functions(workflow, _read_source),
+        *review_phase_values(workflow, _read_source),
         *review_units(workflow, _read_source),
     ):
         severity = Severity.ERROR if issue.is_error else Severity.WARNING

@@ -77,7 +77,9 @@ def _find_short_circuits(phase: Phase[Any], requirements: Requirements) -> Itera
     if function is None or phase.settings.run_if_skipped:
         return
     reach = Reach.of(function)
-    has_other_reason = reach.reads_inputs or (reach.may_wait and reach.uses_name("any_of"))
+    has_other_reason = (
+        reach.reads_inputs or reach.catches_errors or (reach.may_wait and reach.uses_name("any_of"))
+    )
     if not reach.may_short_circuit or (len(named) < 2 and not has_other_reason):
         return
     read = list(requirements.needs_of_function(phase))
@@ -105,6 +107,12 @@ def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iter
     for first, second in combinations(needed, 2):
         if outcomes.exclude_each_other(first, second):
             continue
+        if _may_stand_in(min(first, second), max(first, second), requirements):
+            yield (
+                f"it would run only after both {phases[first].name!r} and {phases[second].name!r}, but a function "
+                "starts one of them by whether the other has a result, so they may exclude each other. To run after "
+                "either, add `run_if_skipped=True`, or write the later branch as `otherwise(…)`."
+            )
         own, theirs = set(outcomes.ancestors([first])), set(outcomes.ancestors([second]))
         left, right = (
             _list_tests(first, own - theirs, requirements),
@@ -118,6 +126,19 @@ def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iter
                     "later branch as `otherwise(…, when=…)`, and the earlier one with a function that returns a bool. "
                     "To run after both, list the earlier branch in the `after` of the later one."
                 )
+
+
+def _may_stand_in(earlier: PhaseIndex, later: PhaseIndex, requirements: Requirements) -> bool:
+    """Return True if a function on the way to the later phase asks whether the earlier one's branch was taken."""
+    outcomes = requirements.outcomes
+    is_taken = outcomes.is_taken(later)
+    for phase in (requirements.phases[index] for index in outcomes.ancestors([later])):
+        is_decisive = phase._branch is not None and is_taken.implies(outcomes.is_taken(phase.index))
+        for asked in requirements.indices(phase._stated.checked) if is_decisive else ():
+            has_value = outcomes[asked].has_value
+            if outcomes.is_taken(earlier).implies(has_value) and not is_taken.implies(has_value):
+                return True
+    return False
 
 
 def _list_tests(index: PhaseIndex, among: set[PhaseIndex], requirements: Requirements) -> dict[str, bool]:

@@ -14,7 +14,9 @@ from hourglass.workflow.authoring.function_checks import find_function_faults, h
 from hourglass.workflow.authoring.gates import NEVER_RUNS, follows_guarded_phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
 from hourglass.workflow.authoring.requirements import Requirements, can_be_skipped, known_condition
-from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold
+from hourglass.workflow.conditions.forms import opposite, tested_phases, without_negated_comparisons
+from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
+from hourglass.workflow.conditions.trigger_conditions import Always
 from hourglass.workflow.conditions.trigger_rules import approvers
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.identifiers import PhaseIndex
@@ -73,6 +75,7 @@ def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
             yield Fault(phase, "alternative_as_fallback", f"phase {phase.name!r}: {text}")
         yield from _find_unmet_requirements(phase, requirements, rules)
         yield from find_function_faults(phase, requirements)
+        yield from _find_undecided_arms(phase, requirements)
         if phase.metadata.endswith(EARLIER_EVENTS_MARKER) and (rival := find_rival_wait(phase, phases)):
             text = f"one event could end both its wait and that of {rival.name!r}: define {rival.name!r} before it."
             yield Fault(phase, "shared_event", f"phase {phase.name!r}: {text}")
@@ -100,6 +103,27 @@ def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rule
     if gate is phase:
         subject = f"phase {phase.name!r} would be skipped in the wrong cases."
     yield Fault(phase, "ignores_skip", f"{subject} {_advise(phase, gate)}")
+
+
+def _find_undecided_arms(phase: Phase[Any], requirements: Requirements) -> Iterator[Fault]:
+    """Yield a fault if both an `otherwise` and its branch are skipped because only some tested phases have results."""
+    branch = phase._branch.previous if phase._branch else None
+    if branch is None or not branch._stated.is_three_valued or branch.settings.run_if_skipped:
+        return
+    outcomes, test = requirements.outcomes, branch._stated.condition or Always()
+    tested = sorted(set.union(*tested_phases([test])))
+    unknown = outcomes.reaches(requirements.indices(branch.settings.after))
+    unknown &= all_hold(need.holds for need in requirements.shared_by_arms(branch))
+    unknown &= ~outcomes.may_hold(test) & ~outcomes.may_hold(without_negated_comparisons(opposite(test)))
+    unknown &= any_holds(outcomes[index].has_value for index in tested)
+    for index in (index for index in tested if unknown & ~outcomes[index].has_value is not FALSE):
+        name = requirements.phases[index].name
+        text = (
+            f"phase {phase.name!r}: neither it nor {branch.name!r} would run if {name!r} has no result, and the other "
+            f"tests do not decide. To count that test as false, give {branch.name!r} `run_if_skipped=True`. To skip "
+            f"both with {name!r}, list it in that branch's `after`."
+        )
+        yield Fault(phase, "undecided_arms", text, is_new=True)
 
 
 def _advise(phase: Phase[Any], gate: Phase[Any]) -> str:

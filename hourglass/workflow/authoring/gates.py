@@ -127,7 +127,8 @@ def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool) -> list[Phase[A
         decided = (term for term in conjuncts(known) if not is_left_to_operators(term))
         needs += [Requirement(outcomes.must_hold(term), term) for term in decided]
     if possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known) is FALSE:
-        raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}")
+        hint = " A function needs every phase that it names, unless it checks `ctx.has_result`."
+        raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}{hint if phase._stated.required else ''}")
     visible = outcomes.ancestors(dependencies)
     terms = [_spell(need, possible, visible, outcomes, phase) for need in needs]
     own = known if phase.when is None else DynamicCondition()

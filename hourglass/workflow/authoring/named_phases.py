@@ -42,7 +42,9 @@ def list_uses(function: object) -> Iterator[Use]:
         return
     scopes = {"LOAD_GLOBAL": unwrapped.__globals__, "LOAD_DEREF": _list_enclosed(unwrapped)}
     for scope, name, method, attribute in _list_loads(unwrapped.__code__):
-        yield Use(scopes[scope].get(name, getattr(builtins, name, UNDEFINED)), method, attribute)
+        # A comprehension loads the function's own variables in the same way as enclosing ones.
+        if scope == "LOAD_GLOBAL" or name in unwrapped.__code__.co_freevars:
+            yield Use(scopes[scope].get(name, getattr(builtins, name, UNDEFINED)), method, attribute)
 
 
 def list_variables(function: FunctionType) -> dict[str, object]:

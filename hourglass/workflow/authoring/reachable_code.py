@@ -39,6 +39,8 @@ INPUTS = ("payload", "payload_as", "event", "chain", "http")
 """The attributes of a context, other than results, that a function can decide by."""
 HELD = "(held)"
 """The `method` of a value from a collection or a default argument, whose use the bytecode does not show."""
+KEYED = "(keyed)"
+"""The same for a dict's value, of which the code may choose one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +128,7 @@ class Reach:
         ):
             return True
         # A phase may only be on its way to `ctx.result`, through a helper's parameter or a loop's variable.
-        is_held = any(use.method == HELD and isinstance(use.value, Phase) for use in self.uses)
+        is_held = any(use.method in (HELD, KEYED) and isinstance(use.value, Phase) for use in self.uses)
         may_only_read = (is_held or len(self.functions) > 1) and self.uses_name("result")
         return bool(self.tested_phases) and not may_only_read
 
@@ -138,16 +140,22 @@ class Reach:
     @property
     def may_short_circuit(self) -> bool:
         """True if the code may return without evaluating all of its expressions."""
-        codes = (code for function in self.functions for code in _with_nested(function.__code__))
-        has_jump = any(
-            "JUMP" in step.opname and "_IF_" in step.opname
-            for code in codes
-            for step in dis.get_instructions(code)
-        )
+        has_jump = any("JUMP" in name and "_IF_" in name for name in self._list_operations())
         is_joined = any(
             len(list(leaves_of(use.value))) > 1 for use in self.uses if isinstance(use.value, Condition)
         )
-        return has_jump or is_joined or any(map(self.uses_name, ("any", "all", "any_of", "all_of")))
+        is_chosen = any(isinstance(use.value, Phase) and use.method == KEYED for use in self.uses)
+        names = ("any", "all", "any_of", "all_of")
+        return has_jump or is_joined or is_chosen or self.catches_errors or any(map(self.uses_name, names))
+
+    @property
+    def catches_errors(self) -> bool:
+        """True if the code has an `except` clause, with which it may handle a missing result."""
+        return "CHECK_EXC_MATCH" in self._list_operations()
+
+    def _list_operations(self) -> set[str]:
+        codes = (code for function in self.functions for code in _with_nested(function.__code__))
+        return {step.opname for code in codes for step in dis.get_instructions(code)}
 
     def list_awaited_topics(self) -> list[bytes] | None:
         """Return the first topic of each event that the code may wait for, or None if it may be any event."""
@@ -203,7 +211,7 @@ def _open(use: Use) -> list[Use] | None:
     if isinstance(value, partial):
         return list(_hold((value.func, *value.args, *value.keywords.values())))
     if isinstance(value, dict):
-        return list(_hold([*value, *value.values()]))
+        return [*_hold(value), *(Use(member, KEYED, None) for member in value.values())]
     return list(_hold(value)) if isinstance(value, COLLECTIONS) else None
 
 

@@ -65,12 +65,24 @@ class Requirements:
         if not phase.settings.run_if_skipped:
             yield from self.gates_of(phase)
 
+    def shared_by_arms(self, branch: Phase[Any]) -> Iterator[Requirement]:
+        """Yield what a branch and its `otherwise` both need, even if the branch's own condition implies it."""
+        yield from self.of(branch)
+        if not branch.settings.run_if_skipped:
+            insisted = self.indices(branch._stated.insisted)
+            is_met = self.outcomes.may_hold(branch._stated.condition)
+            tested, _ = tested_phases([branch._stated.condition])
+            needs = (self._is_not_skipped(gate, branch) for gate in insisted if gate in tested)
+            yield from (need for need in needs if is_met.implies(need.holds))
+
     def inherited_by(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield what an `otherwise` needs: all that the branch before it does, and that its condition is false."""
         if phase._branch and (previous := phase._branch.previous) and (test := previous._stated.condition):
-            yield from self.of(previous)
+            yield from self.shared_by_arms(previous)
             refuted, needed = opposite(test), set.union(*tested_phases([test]))
-            if previous._stated.is_three_valued:
+            if previous._stated.is_three_valued and previous.settings.run_if_skipped:
+                needed = set()  # Its tests of phases without a result are false.
+            elif previous._stated.is_three_valued:
                 refuted = without_negated_comparisons(refuted)
                 _, needed = tested_phases([refuted])
             yield from map(self._has_value, sorted(needed))
@@ -85,16 +97,14 @@ class Requirements:
     def needs_of_listed(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield what the phase needs from the phases in its `after` and in its condition."""
         stated, outcomes = phase._stated, self.outcomes
-        listed, required, checked = map(self.indices, (stated.after, stated.required, stated.checked))
         tested, negated = tested_phases([stated.condition])
         # A false test stops a phase that cannot be skipped only by failing it.
         left_to_condition = tested if can_be_skipped(phase) else set()
         insisted, is_met = self.indices(stated.insisted), outcomes.may_hold(stated.condition)
-        for gate in listed:
-            either = sorted({gate, *self._excluding(gate, [*listed, *required, *checked])})
-            holds = any_holds(~outcomes[index].is_skipped for index in either)
-            if gate not in left_to_condition or (gate in insisted and not is_met.implies(holds)):
-                yield Requirement(holds, join_any(map(HasResult, either)), gate)
+        for gate in self.indices(stated.after):
+            need = self._is_not_skipped(gate, phase)
+            if gate not in left_to_condition or (gate in insisted and not is_met.implies(need.holds)):
+                yield need
         # A negated test would hold without a value.
         yield from (self._has_value(index) for index in sorted(negated) if index < len(self.phases))
 
@@ -105,6 +115,13 @@ class Requirements:
             others = self._excluding(index, checked)
             holds = outcomes[index].has_value | any_holds(~outcomes[other].is_skipped for other in others)
             yield Requirement(holds, join_any(map(HasResult, (index, *others))), index)
+
+    def _is_not_skipped(self, gate: PhaseIndex, phase: Phase[Any]) -> Requirement:
+        """Return the need for a phase that this one lists, or for an alternative to it that this one names."""
+        named = self.indices((*phase._stated.after, *phase._stated.required, *phase._stated.checked))
+        either = sorted({gate, *self._excluding(gate, named)})
+        holds = any_holds(~self.outcomes[index].is_skipped for index in either)
+        return Requirement(holds, join_any(map(HasResult, either)), gate)
 
     def _excluding(self, index: PhaseIndex, others: Iterable[PhaseIndex]) -> list[PhaseIndex]:
         return [

@@ -474,7 +474,7 @@ def alarm_condition(phase_index: PhaseIndex) -> Condition:
 def alarm_phase_of(condition: Condition) -> PhaseIndex | None:
     """Return the stream's index if the condition is an `alarm_condition`, otherwise None."""
     match condition:
-        case Not(ResultCompare(index)) if condition == alarm_condition(index):
+        case Not(ResultCompare(index, is_unsigned=False)) if condition == alarm_condition(index):
             return index
         case _:
             return None

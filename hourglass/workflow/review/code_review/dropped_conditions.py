@@ -3,15 +3,12 @@
 import ast
 from collections.abc import Iterator
 
-from hourglass.workflow.authoring.named_phases import list_variables
-from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.handler.context import PhaseReference
 from hourglass.workflow.review.code_review.names import ResolvedName
 from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache
 from hourglass.workflow.review.code_review.rules import DROPPED_CONDITION
-from hourglass.workflow.rules import Rules
 
 CONSTRUCTORS = "hourglass.workflow.authoring.triggers"
 
@@ -39,35 +36,6 @@ def review_conditions(workflow: Workflow, read: ReadSource) -> Iterator[CodeFind
             if is_local or (is_known and (node in conditions or node in _outside_functions(tree))):
                 is_error = any(other._branch for other in workflow.phases)
                 yield CodeFinding(file, node.lineno, ast.unparse(node), DROPPED_CONDITION, None, is_error)
-
-
-def review_condition_functions(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
-    """Yield a finding for each phase that a condition's function, or a helper of it, uses as a truth value."""
-    sources = SourceCache(read)
-    roots = (phase._stated.test or phase.when for phase in workflow.phases)
-    for function in dict.fromkeys(helper for root in roots for helper in Reach.of(root).functions):
-        tree = sources.find_function_node(function)
-        if tree is None or isinstance(tree, ast.Lambda):  # `review_conditions` reads those
-            continue
-        file, names = function.__code__.co_filename, list_variables(function)
-        for node in _truth_values(tree):
-            is_global = isinstance(node, ast.Name) and node.id not in function.__code__.co_varnames
-            if (
-                is_global
-                and _is_condition(node, names)
-                and not sources.is_suppressed(file, node, DROPPED_CONDITION)
-            ):
-                is_error = workflow._rules >= Rules.CHECKED
-                yield CodeFinding(file, node.lineno, ast.unparse(node), DROPPED_CONDITION, None, is_error)
-
-
-def _truth_values(tree: ast.AST) -> Iterator[ast.expr]:
-    for node in ast.walk(tree):
-        match node:
-            case ast.BoolOp(values=[*tested, _]):
-                yield from tested
-            case ast.If(test) | ast.IfExp(test) | ast.UnaryOp(ast.Not(), test):
-                yield test
 
 
 def _condition_arguments(tree: ast.AST) -> Iterator[ast.expr]:

@@ -93,8 +93,13 @@ LOOP_VARIABLE = CodeRule(
 )
 DROPPED_CONDITION = CodeRule(
     "dropped_condition",
-    "is evaluated by Python before the condition is built, so only one side becomes the condition",
+    "is evaluated by Python when the file loads, so only one side becomes the condition",
     "write `all_of(…)` for `and`, and `any_of(…)` for `or`",
+)
+PHASE_AS_VALUE = CodeRule(
+    "phase_as_value",
+    "is a phase or a condition, not a result, so this test has the same outcome in every execution",
+    "test `ctx.result(…)`, or join conditions with `all_of` and `any_of`",
 )
 MIXED_UNITS = CodeRule(
     "units",
