@@ -17,6 +17,7 @@ from hourglass.workflow.conditions.formulas import all_hold
 from hourglass.workflow.conditions.trigger_conditions import (
     Comparison,
     Condition,
+    DynamicCondition,
     HasResult,
     ResultCompare,
     is_dynamic,
@@ -34,7 +35,7 @@ class Suspect(NamedTuple):
 
     fault: ReleaseFault
     condition: Condition | None
-    """The condition that today's build stores."""
+    """The condition that today's build stores, or a dynamic one if a function has the fault."""
     tests: frozenset[tuple[Comparison, int]] = frozenset()
     """The comparisons that a faulty definition stores, unless code computes its condition."""
     code: frozenset[bytes] = frozenset()
@@ -71,13 +72,16 @@ def find_suspects(phases: Phases) -> list[Suspect]:
 
 def _find_suspects(phases: Phases) -> Iterator[Suspect]:
     requirements = Requirements(phases)
-    for phase in phases:
-        stored = stored_condition(phase)
-        if phase.when is not None and not isinstance(phase.when, FixedCondition):
-            if _returns_no_condition(phase.when):
-                yield Suspect(ReleaseFault(FaultKind.BOOL_FUNCTION, phase.name), stored)
-            elif names := _list_ordered_by_function(phase):
-                yield Suspect(ReleaseFault(FaultKind.SIGNED_COMPARISON, phase.name, names), stored)
+    for before, phase in zip((None, *phases), phases, strict=False):
+        # The latest rules run a branch's function in the phase before it.
+        stored, function = stored_condition(phase), phase.when or (before._stated.test if before else None)
+        if function is not None and not isinstance(function, FixedCondition):
+            if _returns_no_condition(function):
+                yield Suspect(ReleaseFault(FaultKind.BOOL_FUNCTION, phase.name), DynamicCondition())
+            elif names := _list_ordered_by_function(function):
+                yield Suspect(
+                    ReleaseFault(FaultKind.SIGNED_COMPARISON, phase.name, names), DynamicCondition()
+                )
         elif _depends_on_sign(phase, requirements):
             tests = [
                 leaf
@@ -97,11 +101,11 @@ def _returns_no_condition(function: When) -> bool:
     return reach.is_known and not reach.builds_condition and not reach.tested_phases
 
 
-def _list_ordered_by_function(phase: Phase[Any]) -> tuple[str, ...]:
+def _list_ordered_by_function(condition: When) -> tuple[str, ...]:
     """Return the uint256 phases that the condition's function passes to `result_below` or its like."""
     names = (
         argument.value.name
-        for function in Reach.of(phase.when).functions
+        for function in Reach.of(condition).functions
         for callee, argument in pairwise(list_uses(function))
         if any(callee.value is ordering or callee.attribute == ordering.__name__ for ordering in ORDERINGS)
         and isinstance(argument.value, Phase)

@@ -129,7 +129,7 @@ async def test_a_lost_join_needs_neither_source_nor_bundle(project, name) -> Non
     assert (await project.finder.find(project.version, ()), project.downloads) == ([fault], 0)
 
 
-@pytest.mark.parametrize("name", ["signed", "bool"])
+@pytest.mark.parametrize("name", ["signed", "signed in a function", "bool"])
 async def test_stating_the_rules_before_publishing_hides_no_fault(project, name) -> None:
     source, fault = FAULTY[name]
     project.write(source)
