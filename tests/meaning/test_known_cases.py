@@ -259,6 +259,12 @@ def test_an_alternative_that_a_missing_result_could_skip_with_its_branch_is_refu
         load(phases).flow.compile()
 
 
+def test_a_wait_that_is_too_long_once_its_tests_are_unsigned_does_not_load(latest_rules):
+    wait = f"call_returns_true('{FORWARDER}', 'isDue()')"
+    with pytest.raises(DefinitionError, match="split the phase in two"):
+        load(f"act = when(any_of(n < 1, n < 2, n < 3, n < 4, {wait}), timeout=60)", "Uint256").flow.compile()
+
+
 def test_a_comparison_with_a_string_is_refused_with_the_spelling_that_works(rules):
     with pytest.raises(DefinitionError, match=r"only with numbers, not with 'high'.*when\(lambda ctx"):
         load("act = when(result_equals(n, 'high'))")

@@ -80,6 +80,8 @@ def compile_workflow(
             )
         if isinstance(phase.when, FixedCondition):
             validate_dynamic_condition(phase.when.condition, phase, definition)
+            if _is_upgraded(phases, rules):  # Operators get the rewritten condition, which can be longer.
+                validate_dynamic_condition(phase._stated.condition, phase, definition)
         if (read := decimals_of(compiled_phase)) != phase.decimals:
             raise DefinitionError(
                 f"phase {phase.name!r}: feeds would read {decimals_marker(read)!r} in its reducer's name or its "
