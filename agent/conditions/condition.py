@@ -6,10 +6,17 @@ since the start of the phase whose result is delivered. The condition is then ev
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from agent.conditions.event_search import AlwaysDelivered, EventSearch, FoundEvents, SearchCache
+from agent.conditions.event_search import (
+    AlwaysDelivered,
+    EventSearch,
+    FoundEvents,
+    SearchCache,
+    sees_earlier_events,
+)
 from agent.handlers import Handlers, Invocation
 from agent.reading.read_point import (
     ReadBlock,
@@ -315,6 +322,14 @@ async def reconstruct_condition_met(
         condition = await calls.resolved(view.started_block)
     held_since = await earliest_satisfied_block(condition, logs, view, chain)
     first = _earliest_log({event: logs[event] for event in chain_events(condition) if event in logs})
+    if first is not None and first.block <= view.started_block and sees_earlier_events(phase):
+        # `held_since` is never before the attempt, so it does not show whether a time came before this event.
+        inputs = _ConditionInputs(
+            condition, _build_condition_facts(code.request, code.snapshot), {}, None, logs
+        )
+        with suppress(TriggerDataError):
+            if isinstance(met := await _select_event(inputs, code.snapshot, chain, view.block), ConditionMet):
+                return replace(met, held_since=held_since)
     is_cause = first is not None and first.block <= held_since.block
     return ConditionMet(to_seen_event(first) if first is not None and is_cause else None, held_since)
 
@@ -341,7 +356,9 @@ async def _select_event(
         return ConditionMet(to_seen_event(first))
     # `last` is the latest block that is known to precede every awaited event.
     last, facts = confirmed if first is None else BlockNumber(first.block - 1), inputs.facts
-    if first is not None and last < snapshot.view.started_block:
+    if first is not None and last < (
+        0 if sees_earlier_events(snapshot.phase) else snapshot.view.started_block
+    ):
         return ConditionMet(to_seen_event(first))
     if last < snapshot.view.block:
         block = await chain.block(last)

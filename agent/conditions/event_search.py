@@ -21,7 +21,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultDelivered,
 )
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, chain_events
-from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, PhaseDefinition
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -207,7 +207,7 @@ class EventSearch:
     async def _find_first_position(self) -> tuple[BlockNumber, int]:
         """Return the block and the log index from which the attempt's events count."""
         snapshot = self.code.snapshot
-        if not phase_with_release(snapshot.phase, None).metadata.endswith(EARLIER_EVENTS_MARKER):
+        if not sees_earlier_events(snapshot.phase):
             return snapshot.view.started_block, 0
         began = await self.cache.find_execution_start(self.code.request.slot, snapshot.view, self.chain)
         event = snapshot.event_position
@@ -278,3 +278,8 @@ class EventSearch:
                 return logs[match_index]
         self.cache.mark_scanned(search, settled)
         return None
+
+
+def sees_earlier_events(phase: PhaseDefinition) -> bool:
+    """Return True if the phase's wait also sees the events between the execution's start and its own."""
+    return phase_with_release(phase, None).metadata.endswith(EARLIER_EVENTS_MARKER)

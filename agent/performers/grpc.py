@@ -31,6 +31,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.secrets.redaction import truncate
 from hourglass.settings.usage_errors import file_errors
+from hourglass.workflow.definition import SKIPPABLE_MARKER
 from hourglass.workflow.phase_payload import PhasePayload, format_task_id, is_phase_payload, task_id_of_phase
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.streams.series import TickValue, depth_in
@@ -146,6 +147,16 @@ class GrpcPerformer(BuiltinReducers):
                 Reason.PERFORMER_UNSUITED,
                 f"Phase {work.phase_name!r} has a `depth`, but a gRPC performer does not receive the tick's block: "
                 "list the workflow under `workflows`.",
+            )
+        if (
+            work.kind is ContractKind.PHASE
+            and PLANS[work.phase_type].observes
+            and SKIPPABLE_MARKER in work.metadata
+        ):
+            raise HandlerError(
+                Reason.PERFORMER_UNSUITED,
+                f"Phase {work.phase_name!r} is skipped with its branch, which only the workflow's code can decide: "
+                "list the workflow under `workflows`, or give the phase `run_if_skipped=True`.",
             )
         deadline = asyncio.get_running_loop().time() + timeout_s
         request = build_task_request(work, as_json=self.config.phase_format == "json")

@@ -62,6 +62,7 @@ from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condi
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import read_dependency_of
 from hourglass.workflow.encoding.return_values import checking_tested_tuples
+from hourglass.workflow.encoding.scaled_integers import is_plain_integer
 from hourglass.workflow.encoding.value_codecs import BYTES, INT, type_name
 from hourglass.workflow.handler.chain_reads import (
     ChainReader,
@@ -331,7 +332,7 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
     listed = seen if isinstance(seen, list) else [seen]
     if all(isinstance(item, bytes) for item in listed):
         return [bytes(item) for item in listed]
-    if isinstance(seen, int) and not isinstance(seen, bool):
+    if is_plain_integer(seen):
         return [INT.encode(seen)]
     invalid_type = next(type_name(item) for item in listed if not isinstance(item, bytes))
     given = f"a list of {invalid_type}" if isinstance(seen, list) else invalid_type

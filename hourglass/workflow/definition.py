@@ -66,6 +66,8 @@ FINALITY_S = 1_800
 """The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
 EARLIER_EVENTS_MARKER = b"\xffsince_start"
 """Ends the metadata of a wait that sees every event since its execution started."""
+SKIPPABLE_MARKER = b"\xffskippable"
+"""Follows the reducer in the metadata of an observation that the workflow's code skips with its branch."""
 READS_AT_MARKER = b"\xffreads_at="
 """Starts the metadata of a phase that reads the block in which a dependency started. A byte with its index follows."""
 DEFAULT_CONSUMER_GAS = 500_000

@@ -1,5 +1,6 @@
 """A condition's function decides its branch as Python would, or fails loudly. It never skips the branch in silence."""
 
+from enum import IntEnum
 from itertools import product
 
 import pytest
@@ -7,6 +8,7 @@ from meaning.comparison import following
 from meaning.test_known_cases import check_paths, load
 from support.waiting import on_virtual_time
 
+from agent.performers import python_worker
 from hourglass import Workflow, result_below
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.operations.review.offline import offline_findings
@@ -15,6 +17,7 @@ from hourglass.workflow.authoring.compiling import run_when_function
 from hourglass.workflow.rules import STATED_RULES, Rules
 
 HOLDERS = """
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 SMALL, TINY = result_below(n, 10), result_below(n, 3)
@@ -34,6 +37,9 @@ eth, pair = Market(n), Pair(n)
 def or_zero(ctx, phase):
     try: return ctx.result(phase)
     except LookupError: return 0
+def unless_missing(ctx, phase):
+    with suppress(LookupError): return ctx.result(phase) > 5
+    return True
 def if_safe(ctx):
     if n:
         return result_below(n, 10)
@@ -43,6 +49,15 @@ LATE = """
 @flow.immediate(timeout=60)
 async def late(ctx: Context) -> list[int]:
     return [7] * int(ctx.payload)
+"""
+UPSTREAM = """
+other = Workflow("other", operator_set=1, threshold="66.67%")
+@other.immediate(timeout=60)
+async def price(ctx: Context) -> int: ...
+@other.immediate(timeout=60)
+async def late(ctx: Context) -> list[int]: ...
+@other.continuous(interval=60, until=True, timeout=600)
+async def alarm(ctx: Context) -> bool: ...
 """
 FUNCTIONS = (
     "lambda ctx: SMALL",
@@ -100,10 +115,77 @@ async def test_a_value_that_cannot_decide_raises_an_error(function, cause):
 
 
 async def test_a_phase_of_another_workflow_is_not_read_by_its_index():
-    other = "other = Workflow('other', operator_set=1, threshold='66.67%')\n"
-    other += "@other.immediate(timeout=60)\nasync def price(ctx: Context) -> int:\n    return 200\n"
     with pytest.raises(DefinitionError, match="a phase of workflow 'other'"):
-        await decide("lambda ctx: all_of(n > 0, price < 97)", other)
+        await decide("lambda ctx: all_of(n > 0, price < 97)", UPSTREAM)
+
+
+@pytest.mark.parametrize(
+    ("phases", "remedy"),
+    [
+        ("m = join([]); act = when(found(late), after=[m])", "a phase of workflow 'other'"),
+        ("m = join([]); k = join([]); act = when(found(alarm), after=[k])", "a phase of workflow 'other'"),
+        ("act = conditional(when=price < 97, after=[n], timeout=60)", "a phase of workflow 'other'"),
+        (
+            (
+                "buy = when(lambda ctx: ctx.result(price) < 97); sell = when(lambda ctx: ctx.result(price) >= 97); "
+                "last = join([buy, sell])"
+            ),
+            "may exclude each other",
+        ),
+    ],
+)
+def test_a_test_of_another_workflows_phase_that_would_mislead_does_not_load(phases, remedy):
+    with pytest.raises(DefinitionError, match=remedy):
+        load(phases, "int", UPSTREAM).flow.compile()
+
+
+@pytest.mark.parametrize("use", ["not {}", "1 if {} else 0", "all([{}])", "{} and True"])
+@pytest.mark.parametrize(
+    "condition", ["result_below(n, 5)", "found(n)", "found(late)", "at_time(5)", "not_(n > 5)"]
+)
+def test_a_condition_has_no_truth_value_in_an_authors_code(use, condition):
+    module = load("m = join([])", "int", LATE)
+    with pytest.raises(TypeError, match="a condition is not a bool"):
+        eval(use.format(condition), vars(module))
+    with following(Rules.UNSTATED):
+        assert eval(f"bool({condition})", vars(module))
+
+
+@pytest.mark.parametrize(
+    ("function", "expected"),
+    [
+        ("lambda ctx: not any(map(ctx.has_result, [a, b]))", {0: "act", 1: "a"}),
+        ("lambda ctx: sum(map(ctx.has_result, [a, b, c])) >= 2", {1: "a", 2: "a b act"}),
+        (
+            "lambda ctx: ctx.has_result(a) and not any(ctx.has_result(p) for p in (b, c))",
+            {1: "a act", 2: "a b"},
+        ),
+    ],
+)
+@on_virtual_time
+async def test_a_function_may_ask_for_results_in_any_way(function, expected):
+    await check_paths(
+        load(f"a = when(n > 0); b = when(n > 1); c = when(n > 2); act = when({function})").flow, expected
+    )
+
+
+@on_virtual_time
+async def test_a_function_that_fails_starts_no_alternative():
+    act = "act = when(lambda ctx: 1 // ctx.result(n) > 0, on_failure='continue', run_if_skipped=True)"
+    await check_paths(load(f"{act}; rest = otherwise(act)").flow, {0: "", 1: "act", 2: "rest"})
+
+
+def test_a_function_has_as_long_as_its_branch():
+    flow = load("act = when(lambda ctx: ctx.result(n) == 1, timeout='1d')").flow
+    assert [phase.timeout_s for phase in flow.compile().phases[1:]] == [86_400, 86_400]
+
+
+def test_an_enum_is_no_integer_where_release_0_9_0_took_it_for_none():
+    member, module = IntEnum("Status", "OPEN").OPEN, load("m = join([])")
+    with pytest.raises(DefinitionError, match="must be a whole number"):
+        result_below(module.n, member)
+    encode = python_worker._encode_keyed
+    assert encode({"a": member, "b": 2}, None) == encode({"b": 2}, None)
 
 
 def test_validate_finds_a_phase_that_code_tests_instead_of_its_result():
@@ -162,6 +244,14 @@ def test_validate_finds_a_phase_that_code_tests_instead_of_its_result():
         (
             "high = when(n > 10); low = when(lambda ctx: not ctx.has_result(high)); last = join([high, low])",
             "by whether the other has a result",
+        ),
+        ("extra = when(n > 10); pay = when(lambda ctx: unless_missing(ctx, extra))", r"has_result\(extra\)"),
+        (
+            (
+                "buy = when(lambda ctx: ctx.result(n) < 5); sell = when(lambda ctx: ctx.result(n) >= 5); "
+                "pay = when(lambda ctx: ctx.result(buy) + ctx.result(sell) > 0)"
+            ),
+            "may exclude each other",
         ),
         ("pay = when(eth.is_open, timeout=60)", "computed once"),
     ],

@@ -16,6 +16,8 @@ from hourglass import (
     Call,
     Context,
     Workflow,
+    any_of,
+    at_time,
     chain_event,
     contract,
     delivered,
@@ -405,6 +407,37 @@ async def test_a_wait_sees_an_answer_that_came_before_it_began_and_a_second_wait
         assert await network.completed(execution, answer) == 7
         await settle(network, execution)
         assert network.status(execution, second_answer.index) is PhaseStatus.SKIPPED
+
+
+@pytest.mark.parametrize(("paid_after_s", "is_in_time"), [(12, True), (3_000, False)])
+@on_virtual_time
+async def test_an_early_event_and_a_time_count_in_their_own_order(latest_rules, paid_after_s, is_in_time):
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.immediate(timeout="1m")
+    async def due(ctx: Context) -> int:
+        return ctx.chain.time + 600
+
+    @flow.conditional(when=chain_event(ORACLE, ORACLE.Asked), after=[due], timeout="3h")
+    async def slow(ctx: Context) -> int:
+        return 1
+
+    def paid_or_due(ctx):
+        return any_of(chain_event(ORACLE, ORACLE.Answered), at_time(ctx.result(due)))
+
+    @flow.conditional(when=paid_or_due, after=[slow, due], timeout="2h")
+    async def in_time(ctx: Context) -> bool:
+        return ctx.awaited_event is not None
+
+    async with memory_network(flow, weights=(1,)) as network:
+        execution = await network.execute()
+        await network.completed(execution, due)
+        network.ledger.advance(paid_after_s)
+        network.ledger.advance(12)
+        network.log(ORACLE, ORACLE.Answered, 1)
+        network.ledger.advance(3_000)
+        network.log(ORACLE, ORACLE.Asked, 1)
+        assert await network.result(execution, in_time) is is_in_time
 
 
 @pytest.mark.parametrize("by_event", [False, True], ids=["by a call", "by an event"])

@@ -182,7 +182,7 @@ class BranchPhases(ConditionalPhases):
     ) -> Phase[Any]:
         where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
         if callable(when) and not isinstance(when, NonEmptyResult) and self._is_test(when, timeout):
-            when = self._add_test(handler, when, previous, operator_set, threshold, common)
+            when = self._add_test(handler, when, previous, operator_set, threshold, timeout, common)
         is_else = when is None and previous is not None
         given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]
         leaves = () if callable(given) else tuple(leaves_of(given))
@@ -229,11 +229,12 @@ class BranchPhases(ConditionalPhases):
         previous: Phase[Any] | None,
         operator_set: int | None,
         threshold: str | int | None,
+        timeout: Duration | None,
         common: DecoratorKeywords,
     ) -> Condition:
         """Add the phase that runs a branch's function, and return the condition that it has returned True."""
         branch = self._build_conditional(
-            handler, function, operator_set, threshold, ACTION_TIMEOUT, WaitOptions(), common
+            handler, function, operator_set, threshold, timeout or ACTION_TIMEOUT, WaitOptions(), common
         )
         test = build_test(branch, function, self.phases, self._rules)
         marked = replace(test, _branch=Branch(previous=previous), _is_corrected=self._rules is Rules.UNSTATED)

@@ -38,6 +38,7 @@ from hourglass.workflow.conditions.trigger_rules import (
 from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import (
     NO_FALLBACK,
+    SKIPPABLE_MARKER,
     FailurePolicy,
     PhaseDefinition,
     PhaseOptions,
@@ -106,7 +107,7 @@ def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefi
         raise DefinitionError(
             f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."
         )
-    metadata = phase.metadata
+    metadata = phase.metadata if phase._gate is None else phase.metadata + SKIPPABLE_MARKER
     if phase.decimals is not None and not PLANS[phase.phase_type].observes:
         metadata = RAW_PREFIX + decimals_marker(phase.decimals).encode() + metadata
     return PhaseDefinition(

@@ -14,7 +14,7 @@ from hourglass.workflow.authoring.authored_phase import (
     When,
     checkable,
 )
-from hourglass.workflow.authoring.comparisons import with_unsigned_order
+from hourglass.workflow.authoring.comparisons import read_condition
 from hourglass.workflow.authoring.function_values import run_function
 from hourglass.workflow.authoring.phase_lists import Phases, list_names
 from hourglass.workflow.authoring.reachable_code import Reach
@@ -45,7 +45,8 @@ def build_test(branch: Phase[Any], function: When, earlier: Phases, rules: Rules
     """Return a phase that runs the author's function, which must return a bool."""
 
     async def test(ctx: Context) -> bool:
-        condition = with_unsigned_order(await run_function(function, branch, earlier, ctx, rules), earlier)
+        stated = await run_function(function, branch, earlier, ctx, rules)
+        condition = read_condition(stated, branch, True, earlier)
         if (holds := evaluate_from_results(condition, ctx.results.items())) is None:
             raise HandlerError(
                 Reason.HANDLER_WRONG_TYPE,
@@ -77,7 +78,7 @@ def _build_phase(branch: Phase[Any], handler: Handler[bool]) -> Phase[bool]:
     settings = PhaseSettings(
         own.operator_set,
         own.threshold,
-        parse_seconds(ACTION_TIMEOUT, branch.name, "its timeout"),
+        max(own.timeout_s, parse_seconds(ACTION_TIMEOUT, branch.name, "its timeout")),
         own.after,
         own.avs,
         own.required_stake,

@@ -78,7 +78,9 @@ def _find_short_circuits(phase: Phase[Any], requirements: Requirements) -> Itera
         return
     reach = Reach.of(function)
     has_other_reason = (
-        reach.reads_inputs or reach.catches_errors or (reach.may_wait and reach.uses_name("any_of"))
+        reach.reads_inputs(phase.workflow)
+        or reach.catches_errors
+        or (reach.may_wait and reach.uses_name("any_of"))
     )
     if not reach.may_short_circuit or (len(named) < 2 and not has_other_reason):
         return
@@ -103,7 +105,7 @@ def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iter
     if phase._branch is None or phase.settings.run_if_skipped:
         return
     outcomes, phases = requirements.outcomes, requirements.phases
-    needed = [need.gate for need in requirements.needs_of_listed(phase) if need.gate is not None]
+    needed = dict.fromkeys(need.gate for need in requirements.gates_of(phase) if need.gate is not None)
     for first, second in combinations(needed, 2):
         if outcomes.exclude_each_other(first, second):
             continue
@@ -150,7 +152,7 @@ def _list_tests(index: PhaseIndex, among: set[PhaseIndex], requirements: Require
         function = find_test(phase)
         if function is not None or isinstance(phase.when, NonEmptyResult):
             tests |= dict.fromkeys(map(repr, (*phase._stated.required, *phase._stated.checked)), True)
-        if function is not None and Reach.of(function).reads_inputs:
+        if function is not None and Reach.of(function).reads_inputs(phase.workflow):
             tests[INPUTS] = True
         compared = set.union(*tested_phases([phase._stated.condition]))
         tests = {repr(phases[other].name): False for other in compared} | tests

@@ -30,7 +30,7 @@ async def run_function(
     """Return the function's condition, before any rewriting. Raises TriggerError, or the function's own exception."""
     given = await call_when_function(function, context, is_strict=rules >= Rules.CHECKED)
     if isinstance(given, NonEmptyResult):
-        _check_dependency(given.phase_index, phases, context)
+        _check_test(given, phases, context)
         return given(context)
     if isinstance(given, int | list | dict | set) or type(given) is str:
         return Always() if given else NEVER
@@ -41,18 +41,26 @@ async def run_function(
     condition = to_condition(given)
     for leaf in leaves_of(condition):
         if isinstance(leaf, ResultCompare | ResultDelivered):
-            if leaf.workflow not in ("", *(other.workflow for other in phases)):
-                raise TriggerError(
-                    f"the condition names a phase of workflow {leaf.workflow!r}: compare `ctx.result(…)` instead."
-                )
-            _check_dependency(leaf.phase_index, phases, context)
+            _check_test(leaf, phases, context)
     for text in find_misread_comparisons(phase, condition, phases) if rules >= Rules.CHECKED else ():
         raise TriggerError(text)
     return condition
 
 
-def _check_dependency(index: int, phases: Phases, context: Context) -> None:
-    if index not in context.results:
+def describe_foreign_test(workflow: str) -> str:
+    """Return the cause and the remedy for a condition on a phase of this other workflow."""
+    return (
+        f"the condition names a phase of workflow {workflow!r}, and would test this workflow's phase with the same "
+        "number: give `when` a function that tests `ctx.result(…)`."
+    )
+
+
+def _check_test(
+    test: ResultCompare | ResultDelivered | NonEmptyResult, phases: Phases, context: Context
+) -> None:
+    if test.workflow not in ("", *(other.workflow for other in phases)):
+        raise TriggerError(describe_foreign_test(test.workflow))
+    if (index := test.phase_index) not in context.results:
         name = repr(phases[index].name) if index < len(phases) else f"number {index}"
         raise TriggerError(
             f"the condition tests phase {name}, which it does not wait for: list it in `after`."

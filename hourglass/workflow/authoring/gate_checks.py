@@ -11,12 +11,14 @@ from hourglass.workflow.authoring.comparisons import find_misread_comparisons
 from hourglass.workflow.authoring.earlier_events import find_rival_wait
 from hourglass.workflow.authoring.faults import Fault
 from hourglass.workflow.authoring.function_checks import find_function_faults, has_misread_function
+from hourglass.workflow.authoring.function_values import describe_foreign_test
 from hourglass.workflow.authoring.gates import NEVER_RUNS, follows_guarded_phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
 from hourglass.workflow.authoring.requirements import Requirements, can_be_skipped, known_condition
+from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.forms import opposite, tested_phases, without_negated_comparisons
 from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
-from hourglass.workflow.conditions.trigger_conditions import Always
+from hourglass.workflow.conditions.trigger_conditions import Always, ResultCompare, ResultDelivered, leaves_of
 from hourglass.workflow.conditions.trigger_rules import approvers
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.identifiers import PhaseIndex
@@ -24,6 +26,7 @@ from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.rules import Rules
 
 DELIVERING = "deliver its result"
+RESULT_TESTS = (ResultCompare, ResultDelivered, NonEmptyResult)
 
 
 def check_gates(phases: Phases, rules: Rules) -> None:
@@ -81,6 +84,7 @@ def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
             yield Fault(phase, "shared_event", f"phase {phase.name!r}: {text}")
         for text in find_misread_comparisons(phase, phase._stated.written, phases):
             yield Fault(phase, "misread_comparison", f"phase {phase.name!r}: {text}", is_new=True)
+        yield from _find_foreign_tests(phase)
         if requirements.outcomes.runs(phase.index) is FALSE:
             yield Fault(phase, "never_runs", f"phase {phase.name!r} {NEVER_RUNS}", is_new=True)
 
@@ -103,6 +107,13 @@ def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rule
     if gate is phase:
         subject = f"phase {phase.name!r} would be skipped in the wrong cases."
     yield Fault(phase, "ignores_skip", f"{subject} {_advise(phase, gate)}")
+
+
+def _find_foreign_tests(phase: Phase[Any]) -> Iterator[Fault]:
+    for test in (phase.when, *leaves_of(phase._stated.written)):
+        if isinstance(test, RESULT_TESTS) and test.workflow not in ("", phase.workflow):
+            text = f"phase {phase.name!r}: {describe_foreign_test(test.workflow)}"
+            yield Fault(phase, "foreign_phase", text, is_new=True)
 
 
 def _find_undecided_arms(phase: Phase[Any], requirements: Requirements) -> Iterator[Fault]:

@@ -73,15 +73,11 @@ class Reach:
 
     def split_phases(self, phases: Sequence[Phase[Any]]) -> tuple[list[Phase[Any]], list[Phase[Any]]]:
         """Return the phases that the code names without calling `has_result` for them, and those for which it may."""
-        is_checked_by_name = any(use.method == "has_result" for use in self.uses)
-        checks_variables = self.uses_name("has_result") and not is_checked_by_name
+        may_check = self.uses_name("has_result")
         named = [use for use in self.uses if isinstance(use.value, Phase)]
         named += [Use(phase, HELD, None) for phase in self.list_compared(phases)]
-        checked = {
-            use.value
-            for use in named
-            if use.method == "has_result" or (checks_variables and use.method != "result")
-        }
+        # In doubt the function runs, because reading a missing result raises an error, whereas a skip is silent.
+        checked = {use.value for use in named if may_check and use.method != "result" and not use.attribute}
         required = {use.value for use in named} - checked
         return [phase for phase in phases if phase in required], [
             phase for phase in phases if phase in checked
@@ -105,10 +101,12 @@ class Reach:
         names = (use.value.__name__ for use in self.uses if _is_constructor(use.value))  # type: ignore[attr-defined]
         return any(name.startswith("result_") or name in ("found", "delivered") for name in names)
 
-    @property
-    def reads_inputs(self) -> bool:
-        """True if the code may decide by something other than earlier results."""
-        return any(map(self.uses_name, INPUTS))
+    def reads_inputs(self, workflow: str) -> bool:
+        """Return True if the code may decide by something other than the results of this workflow's phases."""
+        is_upstream = any(
+            isinstance(use.value, Phase) and use.value.workflow != workflow for use in self.uses
+        )
+        return is_upstream or any(map(self.uses_name, INPUTS))
 
     @property
     def polls(self) -> bool:
@@ -150,8 +148,8 @@ class Reach:
 
     @property
     def catches_errors(self) -> bool:
-        """True if the code has an `except` clause, with which it may handle a missing result."""
-        return "CHECK_EXC_MATCH" in self._list_operations()
+        """True if the code has an `except` clause or a `with` statement, with which it may handle a missing result."""
+        return "PUSH_EXC_INFO" in self._list_operations()
 
     def _list_operations(self) -> set[str]:
         codes = (code for function in self.functions for code in _with_nested(function.__code__))

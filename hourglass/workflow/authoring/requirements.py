@@ -81,7 +81,8 @@ class Requirements:
             yield from self.shared_by_arms(previous)
             refuted, needed = opposite(test), set.union(*tested_phases([test]))
             if previous._stated.is_three_valued and previous.settings.run_if_skipped:
-                needed = set()  # Its tests of phases without a result are false.
+                # Its tests of phases without a result are false, but a function that has failed decides nothing.
+                needed = {index for index in needed if self.phases[index]._stated.test is not None}
             elif previous._stated.is_three_valued:
                 refuted = without_negated_comparisons(refuted)
                 _, needed = tested_phases([refuted])

@@ -44,8 +44,10 @@ from hourglass.workflow.conditions.trigger_conditions import (
     alarm_condition,
     require_condition,
 )
+from hourglass.workflow.conditions.truth_values import HasNoTruthValue
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Call, Contract
+from hourglass.workflow.encoding.scaled_integers import is_plain_integer
 from hourglass.workflow.encoding.topics import parse_bytes
 from hourglass.workflow.encoding.value_codecs import BOOL, INT, ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
@@ -81,11 +83,12 @@ class ComparedPhase(ResultCompare):
 
 
 @dataclass(frozen=True, slots=True)
-class NonEmptyResult:
+class NonEmptyResult(HasNoTruthValue):
     """The `when` function behind `found` for a list, a string or bytes, which the state machine cannot compare."""
 
     phase_index: PhaseIndex
     is_placeholder: Callable[[bytes], bool] = field(default=lambda _: False, compare=False, repr=False)
+    workflow: str = field(default="", compare=False, repr=False)
 
     def __call__(self, context: Context) -> Condition:
         """Return a condition that holds if the result is not empty. No empty result is a nonzero number."""
@@ -374,7 +377,7 @@ def found(phase: PhaseReference[Any] | int) -> Condition | NonEmptyResult:
     """
     index = _phase_index(phase, "checked")
     if isinstance(phase, int) or phase.result_type.python_type is Found:
-        return alarm_condition(index)
+        return alarm_condition(index, _workflow_of(phase) if current_rules() >= Rules.CHECKED else "")
     is_number = number_range(phase.result_type) is not None and current_rules() >= Rules.CHECKED
     if is_number or phase.result_type in (INT, BOOL):
         return NonZeroResult(index, Comparison.NOT_EQUAL, 0, workflow=phase.workflow)
@@ -383,7 +386,7 @@ def found(phase: PhaseReference[Any] | int) -> Condition | NonEmptyResult:
             f"phase {phase.name!r} returns {phase.result_type.name}, which is never empty: return a list, or give a "
             "stream `until=True`."
         )
-    return NonEmptyResult(index, phase._is_placeholder)
+    return NonEmptyResult(index, phase._is_placeholder, phase.workflow)
 
 
 def chain_event(
@@ -644,7 +647,7 @@ def _result_condition(
         value = 0 if type(value) is int and not value else _scale_exactly(value, phase.name, phase.decimals)
     elif isinstance(value, Decimal):
         raise TriggerError(f"{value!r} needs the object of a phase with `decimals`: pass that, or an int.")
-    value = int(value) if isinstance(value, int) else value
+    value = int(value) if isinstance(value, bool) or is_plain_integer(value) else value
     is_uint256 = isinstance(phase, PhaseReference) and phase.result_type.abi == "uint256"
     is_unsigned = is_uint256 and type(value) is int and MAX_VALUE < value <= UINT256_MAX
     return ResultCompare(

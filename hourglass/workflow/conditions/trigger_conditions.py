@@ -10,7 +10,9 @@ from datetime import UTC, datetime
 from enum import IntEnum
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.truth_values import HasNoTruthValue
 from hourglass.workflow.encoding.abi_signatures import EventSignature
+from hourglass.workflow.encoding.scaled_integers import is_plain_integer
 from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId, PhaseIndex
 
@@ -99,12 +101,12 @@ class Comparison(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Always:
+class Always(HasNoTruthValue):
     """The condition always holds."""
 
 
 @dataclass(frozen=True, slots=True)
-class PriceThreshold:
+class PriceThreshold(HasNoTruthValue):
     """The watched value is strictly above the threshold if `is_greater` is true, and strictly below it otherwise."""
 
     threshold: int
@@ -115,7 +117,7 @@ class PriceThreshold:
 
 
 @dataclass(frozen=True, slots=True)
-class TimeThreshold:
+class TimeThreshold(HasNoTruthValue):
     """The block timestamp has reached the given Unix time."""
 
     timestamp: int
@@ -125,7 +127,7 @@ class TimeThreshold:
 
 
 @dataclass(frozen=True, slots=True)
-class BlockThreshold:
+class BlockThreshold(HasNoTruthValue):
     """The chain has reached the given block number."""
 
     number: int
@@ -135,7 +137,7 @@ class BlockThreshold:
 
 
 @dataclass(frozen=True, slots=True)
-class DataHash:
+class DataHash(HasNoTruthValue):
     """The keccak256 hash of the watched data equals `digest`."""
 
     digest: bytes
@@ -145,7 +147,7 @@ class DataHash:
 
 
 @dataclass(frozen=True, slots=True)
-class MultiSig:
+class MultiSig(HasNoTruthValue):
     """At least `required` of the signers have approved the phase attempt (EIP-712 `TriggerApproval`)."""
 
     signers: tuple[Address, ...]
@@ -176,7 +178,7 @@ class MultiSig:
 
 
 @dataclass(frozen=True, slots=True)
-class OracleValue:
+class OracleValue(HasNoTruthValue):
     """The watched value is within `tolerance` of the expected one."""
 
     expected: int
@@ -188,7 +190,7 @@ class OracleValue:
 
 
 @dataclass(frozen=True, slots=True)
-class ResultCompare:
+class ResultCompare(HasNoTruthValue):
     """The comparison between a dependency's int256 result and `value` is true."""
 
     phase_index: PhaseIndex
@@ -214,7 +216,7 @@ class ResultCompare:
 
 
 @dataclass(frozen=True, slots=True)
-class ChainEvent:
+class ChainEvent(HasNoTruthValue):
     """The contract `emitter` has emitted a log that starts with `topics`. A zero topic matches any value."""
 
     emitter: Address
@@ -283,7 +285,7 @@ class FilteredEvent(ChainEvent):
 
 
 @dataclass(frozen=True, slots=True)
-class ResultDelivered:
+class ResultDelivered(HasNoTruthValue):
     """A condition that holds once a dependency's result has been delivered to its consumer contract.
 
     The condition is stored on-chain as a CHAIN_EVENT that waits for the delivery event. If the consumer is on another
@@ -323,7 +325,7 @@ class ResultDelivered:
 
 
 @dataclass(frozen=True, slots=True)
-class HasResult:
+class HasResult(HasNoTruthValue):
     """A dependency, or its fallback, has a result of any type. This condition skips what follows a skipped branch.
 
     It is stored as a CHAIN_EVENT that never occurs, which every state machine accepts. One before 0.9.0 cannot decide
@@ -346,7 +348,7 @@ class HasResult:
 
 
 @dataclass(frozen=True, slots=True)
-class CallReturnsTrue:
+class CallReturnsTrue(HasNoTruthValue):
     """A condition that holds when a contract's view function returns true.
 
     Only operators can evaluate this condition. It cannot be stored in an on-chain definition.
@@ -362,7 +364,7 @@ class CallReturnsTrue:
 
 
 @dataclass(frozen=True, slots=True)
-class DynamicCondition:
+class DynamicCondition(HasNoTruthValue):
     """A placeholder for a condition that operators compute by running the phase's `when` function.
 
     The placeholder is stored on-chain as a CHAIN_EVENT that never occurs.
@@ -375,7 +377,7 @@ class DynamicCondition:
 
 
 @dataclass(frozen=True, slots=True)
-class AllOf:
+class AllOf(HasNoTruthValue):
     """Every child condition holds."""
 
     conditions: tuple["Condition", ...]
@@ -385,7 +387,7 @@ class AllOf:
 
 
 @dataclass(frozen=True, slots=True)
-class AnyOf:
+class AnyOf(HasNoTruthValue):
     """At least one child condition holds."""
 
     conditions: tuple["Condition", ...]
@@ -395,7 +397,7 @@ class AnyOf:
 
 
 @dataclass(frozen=True, slots=True)
-class Not:
+class Not(HasNoTruthValue):
     """The child condition does not hold."""
 
     condition: "Condition"
@@ -429,7 +431,7 @@ def _phase_topic(index: PhaseIndex) -> bytes:
 
 
 def _require_int_in_range(value: object, label: str, low: int, high: int, rule: str = "") -> None:
-    if not isinstance(value, int) or isinstance(value, bool):
+    if not is_plain_integer(value):
         raise TriggerError(f"{label} must be a whole number, not {value!r}.", rule)
     if not low <= value <= high:
         raise TriggerError(f"{label} is {value}; it must be {low} to {high}.", rule)
@@ -466,9 +468,9 @@ def require_condition(condition: object) -> None:
         )
 
 
-def alarm_condition(phase_index: PhaseIndex) -> Condition:
+def alarm_condition(phase_index: PhaseIndex, workflow: str = "") -> Condition:
     """Return the condition behind `found`: the result is not one word, as the result of an idle stream is."""
-    return Not(ResultCompare(phase_index, Comparison.AT_LEAST, -MAX_VALUE - 1))
+    return Not(ResultCompare(phase_index, Comparison.AT_LEAST, -MAX_VALUE - 1, workflow=workflow))
 
 
 def alarm_phase_of(condition: Condition) -> PhaseIndex | None:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import is_dataclass, replace
 from decimal import Decimal
-from typing import Any
+from typing import Any, TypeGuard
 
 from hourglass.workflow.encoding.builtin_types import PassesAsBuiltin
 from hourglass.workflow.encoding.slips import are_slips_checked
@@ -45,6 +45,11 @@ class ScaledInteger(int, metaclass=PassesAsBuiltin):
     __add__, __sub__ = _checked("__add__", True), _checked("__sub__", True)
     __radd__, __rsub__ = _checked("__radd__", True), _checked("__rsub__", True)
     __abs__, __neg__ = _checked("__abs__", True), _checked("__neg__", True)
+
+
+def is_plain_integer(value: object) -> TypeGuard[int]:
+    """Return True for an int or a scaled one. Release 0.9.0 takes no other subclass, such as an `IntEnum`, for one."""
+    return type(value) is int or isinstance(value, ScaledInteger)
 
 
 def describe_mixing(phase: str) -> str:

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from meaning.comparison import following
+from meaning.test_known_cases import build_sale
 from support import samples
 from support.cases.performer_work import TASK_HASH, phase, task, word
 from support.closed_port import CLOSED_ADDRESS
@@ -25,6 +27,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phase_payload import MAGIC
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.streams.series import TickValue, encode_continuous_metadata
 
 pytestmark = pytest.mark.processes
@@ -171,6 +174,15 @@ async def test_a_task_that_poses_as_a_phase_never_reaches_the_performer(address:
 async def test_a_tick_with_a_depth_is_rejected(address: str, connect: Open) -> None:
     metadata = encode_continuous_metadata(12, 1, "block_depth=3 majority")
     work = replace(phase(PhaseType.CONTINUOUS, tick=Tick(1)), metadata=metadata)
+    assert (await refused(await connect(address), work)).reason is Reason.PERFORMER_UNSUITED
+
+
+async def test_an_observation_that_is_skipped_with_its_branch_is_rejected(
+    address: str, connect: Open
+) -> None:
+    with following(Rules.CHECKED):
+        *_, quote, _ = build_sale().compile().phases
+    work = replace(phase(PhaseType.COORDINATION), metadata=quote.metadata)
     assert (await refused(await connect(address), work)).reason is Reason.PERFORMER_UNSUITED
 
 

@@ -20,7 +20,8 @@ def review_phase_values(workflow: Workflow, read: ReadSource) -> Iterator[CodeFi
     codes = (code for phase in workflow.phases for code in (phase.handler, phase.watch, phase.when))
     roots = map(inspect.unwrap, filter(None, codes))
     for function in dict.fromkeys(helper for root in roots for helper in Reach.of(root).functions):
-        if (tree := sources.find_function_node(function)) is None:
+        tree = sources.find_function_node(function)
+        if not isinstance(tree, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
             continue
         file, variables = function.__code__.co_filename, list_variables(function)
         body = tree.body if isinstance(tree.body, list) else [tree.body]

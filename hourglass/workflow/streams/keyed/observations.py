@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.workflow.encoding.scaled_integers import is_plain_integer
 from hourglass.workflow.encoding.value_codecs import ValueType, type_name
 from hourglass.workflow.identifiers import WORD_BYTES
 from hourglass.workflow.limits import COUNT_BYTES, HEADER_BYTES, MAX_KEY_BYTES, MAX_KEYS, NUMBER_BYTES
@@ -61,7 +62,7 @@ def drop_invalid_items(values: dict[Any, Any]) -> tuple[dict[str, int], list[str
             continue
         if id in ids:
             problems.append(f"Key {key!r} has the same ID as an earlier key.")
-        elif not isinstance(value, int) or isinstance(value, bool):
+        elif not is_plain_integer(value):
             problems.append(f"The value of {key!r} is {type_name(value)}, not int.")
         elif int(value) not in INT64:
             problems.append(f"The value of {key!r} is outside int64: use fewer decimals.")
