@@ -34,6 +34,9 @@ ADDED_BY: dict[Rules, tuple[str, ...]] = {
         "An error in a branch's function fails the execution, instead of skipping the branch, unless it builds a wait.",
         "A wait also sees the events that came before its phase started.",
         "A phase that can never run, or whose condition the chain would misread, does not load.",
+        "A join or a function that could skip a phase in silence does not load.",
+        "A condition after `if`, `not` or `and` raises an error, instead of counting as true.",
+        "A result with `decimals` cannot be mixed with a `Decimal`, or with a result that has other `decimals`.",
     ),
 }
 """The additions of each version to the one before it, in sentences for authors."""

@@ -210,10 +210,28 @@ def test_validate_finds_a_phase_that_code_tests_instead_of_its_result():
     async def sell(ctx) -> int:
         return sum(1 for price in (ctx.result(is_safe),) if price)
 
+    @flow.when(lambda ctx: price in {90, 91})
+    async def hold(ctx) -> bool:
+        return is_safe is True
+
     findings = [
         finding for finding in offline_findings(flow, flow.compile(), ()) if finding.rule == "phase_as_value"
     ]
-    assert [finding.severity.name for finding in findings] == ["ERROR"] * 3
+    assert [finding.severity.name for finding in findings] == ["ERROR"] * 5
+
+
+async def is_big(ctx):
+    return len(ctx.payload) > 100
+
+
+def test_validate_reports_a_slip_in_a_function_once():
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.when(lambda ctx: not is_big(ctx))
+    async def act(ctx) -> int:
+        return 1
+
+    assert [finding.rule for finding in offline_findings(flow, flow.compile(), ())].count("not_awaited") == 1
 
 
 @pytest.mark.parametrize(
@@ -259,6 +277,56 @@ def test_validate_finds_a_phase_that_code_tests_instead_of_its_result():
 def test_a_function_that_would_be_skipped_in_silence_does_not_load(phases, remedy):
     with pytest.raises(DefinitionError, match=remedy):
         load(phases, "int", HOLDERS).flow.compile()
+
+
+SPARING = """
+@flow.when(n > 10)
+async def extra(ctx: Context) -> int: return 1
+REVIEW, LISTED, KEYED = False, [n, extra], {0: n, 1: extra}
+TESTS, CONDITIONS = (lambda ctx: True, lambda ctx: ctx.result(extra) > 0), [n > 0, extra > 0]
+def is_positive(ctx): return ctx.result(extra) > 0
+def is_waived(ctx):
+    if not REVIEW:
+        return True
+    return is_positive(ctx)
+"""
+READS = ("ctx.result(extra) > 0", "is_positive(ctx)", "extra > 0")
+WAIVERS = ("not REVIEW", "ctx.execution_id != b''", "ctx.attempt < 2", "len('x') == 1")
+FORMS = ("{waiver} or {read}", "True if {waiver} else {read}")
+CHOICES = (
+    "ctx.result(LISTED[0]) > 0",
+    "ctx.result(next(iter(LISTED))) > 0",
+    "ctx.result(KEYED.get(0)) > 0",
+    "TESTS[0](ctx)",
+    "CONDITIONS[0]",
+    "is_waived(ctx)",
+)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        *CHOICES,
+        *(form.format(waiver=waiver, read=read) for form, waiver, read in product(FORMS, WAIVERS, READS)),
+    ],
+)
+def test_a_function_that_is_true_without_a_phase_that_it_names_does_not_load(body):
+    with pytest.raises(DefinitionError, match=r"has_result\(extra\)"):
+        load(f"pay = when(lambda ctx: {body})", "int", SPARING).flow.compile()
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        "lambda ctx: 0 < ctx.result(extra) < 100",
+        "lambda ctx: is_positive(ctx) or REVIEW",
+        "lambda ctx, phase=extra: ctx.result(phase) > 0 or REVIEW",
+        "lambda ctx: ctx.has_result(LISTED[1]) and ctx.result(LISTED[1]) > 0",
+    ],
+)
+@on_virtual_time
+async def test_a_function_that_needs_its_phase_on_every_path_loads(function):
+    await check_paths(load(f"pay = when({function})", "int", SPARING).flow, {5: "", 15: "extra pay"})
 
 
 def test_a_join_after_found_of_a_list_and_its_opposite_does_not_load():

@@ -7,9 +7,10 @@ from itertools import product
 
 import pytest
 from meaning.comparison import following
-from meaning.test_known_cases import list_findings
+from meaning.test_known_cases import list_findings, load
 
-from hourglass.errors import HandlerError
+from hourglass import result_below
+from hourglass.errors import DefinitionError, HandlerError
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.rules import Rules
 
@@ -82,6 +83,18 @@ async def test_validate_reports_each_comparison_that_mixes_units(tmp_path):
 )
 async def test_results_with_different_decimals_do_not_mix(expression, tmp_path):
     assert await judge(expression, tmp_path) == (None, True)
+
+
+def test_a_result_is_not_converted_or_tested_with_the_decimals_of_another_phase():
+    with following(Rules.CHECKED):
+        module = load("m = join([])", "int", SOURCE[SOURCE.index("class Terms") :].format("True"))
+        fine = context_for(module.is_below, results={module.a: 90, module.b: 92, module.fine: 8}).result(
+            module.fine
+        )
+        with pytest.raises(ValueError, match="'fine' has 8 decimals, and phase 'a' has 2"):
+            module.a.to_decimal(fine)
+        with pytest.raises(DefinitionError, match="'fine' has 8 decimals, and phase 'n' has none"):
+            result_below(module.n, fine)
 
 
 @pytest.mark.parametrize("expression", RIGHT)

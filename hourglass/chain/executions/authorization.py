@@ -10,13 +10,16 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.retries import Repetition, VersionPhase, find_repetition
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import SKIPPABLE_MARKER
 from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
+from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.starting_event import (
     LOGGED_TOPIC_COUNT,
     PHASE_COMPLETED_TOPIC,
@@ -62,7 +65,7 @@ class UnauthorizedUpstream:
 
     execution: ExecutionView
     policy_objection: str = ""
-    """The objection of a trust policy or of the rule for retries, or "" if no creator authorized the initiator."""
+    """The objection of a trust policy or of a rule for results, or "" if no creator authorized the initiator."""
     repetition: Repetition | None = None
 
     def __str__(self) -> str:
@@ -140,6 +143,10 @@ class Authorization:
             if not is_phase_result_log(event.topics):
                 return None
             upstream, trust = await self._read_upstream(event), upstream_trust_of(event.topics)
+            if await self._is_placeholder(event, upstream):
+                return UnauthorizedUpstream(
+                    upstream, "has skipped the phase, whose result is only a placeholder"
+                )
             creators.append(Address(event.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]))
             is_listed = trust is not None and await lists_starters(self.chain, trust.policy)
             if trust is None:
@@ -170,6 +177,14 @@ class Authorization:
                 Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have execution 0x{result.topics[1].hex()}."
             )
         return upstream
+
+    async def _is_placeholder(self, result: StartingEvent, upstream: ExecutionView) -> bool:
+        """Return True for the result of an observation that was skipped with its branch."""
+        if SKIPPED_RESULT not in result.data or result.raw_result != SKIPPED_RESULT:
+            return False
+        machine = self.chain.for_state_machine(result.emitter)
+        phases = (await fetch_execution_workflow(machine, upstream.execution_id)).definition.phases
+        return SKIPPABLE_MARKER in phases[int.from_bytes(result.topics[2])].metadata
 
     async def _apply_policy(
         self, state_machine: Address, trust: UpstreamTrust, upstream: ExecutionView, has_starters: bool

@@ -80,6 +80,7 @@ def _find_short_circuits(phase: Phase[Any], requirements: Requirements) -> Itera
     has_other_reason = (
         reach.reads_inputs(phase.workflow)
         or reach.catches_errors
+        or not reach.begins_with_result
         or (reach.may_wait and reach.uses_name("any_of"))
     )
     if not reach.may_short_circuit or (len(named) < 2 and not has_other_reason):

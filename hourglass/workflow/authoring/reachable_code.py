@@ -11,12 +11,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from functools import cache, partial
+from itertools import takewhile
 from types import CodeType, FunctionType, MemberDescriptorType, SimpleNamespace
 from typing import Any
 
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import Phase
-from hourglass.workflow.authoring.named_phases import UNDEFINED, Use, code_names, list_uses
+from hourglass.workflow.authoring.named_phases import UNDEFINED, Use, code_names, list_uses, list_variables
 from hourglass.workflow.conditions.trigger_conditions import (
     Condition,
     ResultCompare,
@@ -35,12 +36,10 @@ FIELD_DESCRIPTORS = (MemberDescriptorType, type(Use.value))
 """The types of a slot, and of a named tuple's field."""
 WRAPPERS = (SimpleNamespace, type(cache(print)))
 """Types of the standard library whose objects can hold the author's code or conditions."""
-INPUTS = ("payload", "payload_as", "event", "chain", "http")
+INPUTS = ("payload", "payload_as", "event", "chain", "http", "execution_id", "attempt", "deadline")
 """The attributes of a context, other than results, that a function can decide by."""
 HELD = "(held)"
 """The `method` of a value from a collection or a default argument, whose use the bytecode does not show."""
-KEYED = "(keyed)"
-"""The same for a dict's value, of which the code may choose one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,12 +48,14 @@ class Reach:
 
     functions: list[FunctionType]
     uses: list[Use]
+    has_choice: bool = False
+    """True if the code uses a collection of phases, conditions or functions, of which it may choose only some."""
 
     @classmethod
     def of(cls, function: object) -> "Reach":
         """Return the reach of a function, a method or a `partial`. That of another kind of callable is empty."""
         functions, uses, seen = list[FunctionType](), list[Use](), set[tuple[int, str | None]]()
-        pending = [Use(function, HELD, None)]
+        pending, has_choice = [Use(function, HELD, None)], False
         for use in pending:  # the list grows
             if len(uses) == MAX_VALUES:
                 uses.append(Use(UNDEFINED, None, None))  # stands for the unknown rest
@@ -64,8 +65,9 @@ class Reach:
             elif (key := (id(use.value), use.attribute)) not in seen:
                 seen.add(key)
                 functions += [use.value] if isinstance(use.value, FunctionType) else []
+                has_choice = has_choice or _offers_choice(use.value)
                 pending += members
-        return cls(functions, uses)
+        return cls(functions, uses, has_choice)
 
     def uses_name(self, name: str) -> bool:
         """Return True if one of the functions uses this attribute or global name."""
@@ -126,7 +128,7 @@ class Reach:
         ):
             return True
         # A phase may only be on its way to `ctx.result`, through a helper's parameter or a loop's variable.
-        is_held = any(use.method in (HELD, KEYED) and isinstance(use.value, Phase) for use in self.uses)
+        is_held = any(use.method == HELD and isinstance(use.value, Phase) for use in self.uses)
         may_only_read = (is_held or len(self.functions) > 1) and self.uses_name("result")
         return bool(self.tested_phases) and not may_only_read
 
@@ -138,13 +140,25 @@ class Reach:
     @property
     def may_short_circuit(self) -> bool:
         """True if the code may return without evaluating all of its expressions."""
-        has_jump = any("JUMP" in name and "_IF_" in name for name in self._list_operations())
+        has_jump = any(map(_is_branching, self._list_operations()))
         is_joined = any(
             len(list(leaves_of(use.value))) > 1 for use in self.uses if isinstance(use.value, Condition)
         )
-        is_chosen = any(isinstance(use.value, Phase) and use.method == KEYED for use in self.uses)
         names = ("any", "all", "any_of", "all_of")
-        return has_jump or is_joined or is_chosen or self.catches_errors or any(map(self.uses_name, names))
+        has_operator = any(map(self.uses_name, names))
+        return has_jump or is_joined or has_operator or self.has_choice or self.catches_errors
+
+    @property
+    def begins_with_result(self) -> bool:
+        """True if the code names a phase or a condition before its first decision, so every path needs a result."""
+        leading = self.functions[:1]
+        for function in leading:  # the list grows
+            for value in _list_leading_values(function):
+                if isinstance(value, Phase | Condition):
+                    return True
+                if isinstance(value, FunctionType) and value in self.functions and value not in leading:
+                    leading.append(value)
+        return False
 
     @property
     def catches_errors(self) -> bool:
@@ -209,8 +223,35 @@ def _open(use: Use) -> list[Use] | None:
     if isinstance(value, partial):
         return list(_hold((value.func, *value.args, *value.keywords.values())))
     if isinstance(value, dict):
-        return [*_hold(value), *(Use(member, KEYED, None) for member in value.values())]
+        return [*_hold(value), *_hold(value.values())]
     return list(_hold(value)) if isinstance(value, COLLECTIONS) else None
+
+
+def _offers_choice(value: object) -> bool:
+    members = [*value, *value.values()] if isinstance(value, dict) else value
+    return isinstance(members, COLLECTIONS) and any(
+        isinstance(member, (Phase, Condition, dict, *COLLECTIONS)) or callable(member) for member in members
+    )
+
+
+def _is_branching(operation: str) -> bool:
+    return "JUMP" in operation and "_IF_" in operation
+
+
+def _list_leading_values(function: FunctionType) -> Iterator[object]:
+    """Yield the variables and default arguments that a function loads before its first conditional jump."""
+    parameters = inspect.signature(function, follow_wrapped=False).parameters
+    defaults, variables = (
+        {name: given.default for name, given in parameters.items()},
+        list_variables(function),
+    )
+    for step in takewhile(lambda step: not _is_branching(step.opname), dis.get_instructions(function)):
+        if step.opname.startswith(
+            "LOAD_FAST"
+        ):  # From Python 3.13 on, one instruction can load two variables.
+            yield from map(defaults.get, step.argval if isinstance(step.argval, tuple) else [step.argval])
+        elif step.opname in ("LOAD_GLOBAL", "LOAD_DEREF"):
+            yield defaults.get(step.argval, variables.get(step.argval))
 
 
 def _list_members(owner: object, first: object) -> list[Use]:

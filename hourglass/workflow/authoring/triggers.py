@@ -47,7 +47,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
 from hourglass.workflow.conditions.truth_values import HasNoTruthValue
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Call, Contract
-from hourglass.workflow.encoding.scaled_integers import is_plain_integer
+from hourglass.workflow.encoding.scaled_integers import ScaledInteger, is_plain_integer
 from hourglass.workflow.encoding.topics import parse_bytes
 from hourglass.workflow.encoding.value_codecs import BOOL, INT, ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
@@ -647,6 +647,11 @@ def _result_condition(
         value = 0 if type(value) is int and not value else _scale_exactly(value, phase.name, phase.decimals)
     elif isinstance(value, Decimal):
         raise TriggerError(f"{value!r} needs the object of a phase with `decimals`: pass that, or an int.")
+    elif isinstance(phase, PhaseReference) and isinstance(value, ScaledInteger) and value.decimals:
+        raise TriggerError(
+            f"the result of {value.phase!r} has {value.decimals} decimals, and phase {phase.name!r} has none: compare "
+            f"`ctx.result({phase.name})` with `{value.phase}.to_decimal(ctx.result({value.phase}))`."
+        )
     value = int(value) if isinstance(value, bool) or is_plain_integer(value) else value
     is_uint256 = isinstance(phase, PhaseReference) and phase.result_type.abi == "uint256"
     is_unsigned = is_uint256 and type(value) is int and MAX_VALUE < value <= UINT256_MAX

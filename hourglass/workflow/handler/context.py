@@ -9,7 +9,7 @@ from typing import Any, Generic, TypeVar
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding.addresses import make_comparable
 from hourglass.workflow.encoding.comparable_bytes import with_comparable_bytes
-from hourglass.workflow.encoding.scaled_integers import mark_scaled
+from hourglass.workflow.encoding.scaled_integers import ScaledInteger, mark_scaled
 from hourglass.workflow.encoding.value_codecs import ValueType, decode_struct
 from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.handler.http_access import HttpAccess, HttpSession
@@ -78,12 +78,18 @@ class PhaseReference(Generic[T]):
             The exact value, such as `Decimal("4998.12")` for 499812 with `decimals=2`.
 
         Raises:
-            ValueError: The phase states no `decimals`, or the value is not an int.
+            ValueError: The phase states no `decimals`, or the value is not an int, or is a result with other
+                `decimals`.
         """
         if self.decimals is None:
             raise ValueError(f"phase {self.name!r} states no `decimals`")
         if not issubclass(type(value), int) or type(value) is bool:
             raise ValueError(f"expected a certified int of phase {self.name!r}, not {type(value).__name__}")
+        if isinstance(value, ScaledInteger) and value.decimals != self.decimals:
+            raise ValueError(
+                f"the result of {value.phase!r} has {value.decimals} decimals, and phase {self.name!r} has "
+                f"{self.decimals}: write `{value.phase}.to_decimal(…)`"
+            )
         return unscale(value, self.decimals)
 
 

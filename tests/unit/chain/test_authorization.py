@@ -1,18 +1,22 @@
 """Authorization follows the whole chain of executions that started each other through `after`."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 
 import pytest
 
+from hourglass.chain.executions import authorization
 from hourglass.chain.executions.authorization import MAX_UPSTREAM_DEPTH, Authorization
 from hourglass.chain.port import ChainLog
 from hourglass.errors import ChainError
+from hourglass.workflow.definition import SKIPPABLE_MARKER
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.starting_event import (
     PHASE_COMPLETED_TOPIC,
     StartingEvent,
     encode_event_payload,
+    encode_result_log_data,
     origin_topics,
 )
 
@@ -32,7 +36,7 @@ class World:
         """Add a completed execution of the creator's workflow, and return its result's event."""
         number = len(self.executions).to_bytes(32, "big")
         payload = b"" if cause is None else encode_event_payload(cause)
-        self.executions[number] = SimpleNamespace(initiator=initiator, payload=payload)
+        self.executions[number] = SimpleNamespace(execution_id=number, initiator=initiator, payload=payload)
         topics = PHASE_COMPLETED_TOPIC, number, bytes(32), *origin_topics(creator, "workflow", "phase")
         self.logs[number] = (ChainLog(1, MACHINE, topics, b""),)
         return StartingEvent(MACHINE, number, 0, topics, b"")
@@ -85,6 +89,24 @@ async def test_an_upstream_execution_for_an_invented_event_is_not_authorized():
     world = World()
     event = world.result(ALICE, ALICES_SCHEDULE, StartingEvent(MACHINE, b"\x77" * 32, 0, (), b""))
     assert await world.culprit(event) == ALICES_SCHEDULE
+
+
+@pytest.mark.parametrize(
+    ("result", "metadata", "starts"),
+    [
+        (SKIPPED_RESULT, SKIPPABLE_MARKER, False),
+        (SKIPPED_RESULT, b"", True),
+        (b"an order, not " + SKIPPED_RESULT, SKIPPABLE_MARKER, True),
+    ],
+)
+async def test_a_skipped_observation_starts_no_workflow(result, metadata, starts, monkeypatch):
+    async def fetch_workflow(_chain, _execution):
+        return SimpleNamespace(definition=SimpleNamespace(phases=[SimpleNamespace(metadata=metadata)]))
+
+    monkeypatch.setattr(authorization, "fetch_execution_workflow", fetch_workflow)
+    world = World()
+    event = replace(world.result(ALICE, ALICE), data=encode_result_log_data(result))
+    assert (await world.culprit(event) is None) == starts
 
 
 async def test_a_cycle_of_workflows_is_traced_back_a_bounded_number_of_steps():

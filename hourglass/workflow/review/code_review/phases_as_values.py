@@ -15,7 +15,7 @@ from hourglass.workflow.rules import Rules
 
 
 def review_phase_values(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
-    """Yield a finding for each phase or condition that the phases' code uses as a truth value, or with `==`."""
+    """Yield a finding for each phase or condition that the code uses as a truth value, or compares with a constant."""
     sources, is_error = SourceCache(read), workflow._rules >= Rules.CHECKED
     codes = (code for phase in workflow.phases for code in (phase.handler, phase.watch, phase.when))
     roots = map(inspect.unwrap, filter(None, codes))
@@ -51,5 +51,11 @@ def _list_tested(node: ast.AST) -> list[ast.expr]:
             return test.values[-1:] if isinstance(test, ast.BoolOp) else [test]
         case ast.Compare(left, [ast.Eq() | ast.NotEq()], [ast.Constant()]):
             return [left]
+        case ast.Compare(left, [ast.Is() | ast.IsNot()], [ast.Constant(bool())]):
+            return [left]
+        case ast.Compare(
+            left, [ast.In() | ast.NotIn()], [ast.Set(members) | ast.Tuple(members) | ast.List(members)]
+        ):
+            return [left] if any(isinstance(member, ast.Constant) for member in members) else []
         case _:
             return []

@@ -117,10 +117,13 @@ def review_code(
     for each in declarations:
         if each.kind in ("function", None):
             known.setdefault(each.name, []).append(each)
-    sources, findings = SourceCache(read), []
+    sources, findings, in_decorator = SourceCache(read), [], list[CodeFinding]()
     for phase in workflow.phases:
         unreadable = _unreadable_phases(workflow, phase)
-        findings += _review_function(entry_points_of(phase), sources, hosts, known, phase.index, unreadable)
+        own = _review_function(entry_points_of(phase), sources, hosts, known, phase.index, unreadable)
+        findings += [finding for finding in own if finding not in in_decorator]
+        # A branch's function has a phase of its own, but its source stands in the decorator of the next phase.
+        in_decorator = own if phase._stated.test is not None else []
     if workflow.task_handler is not None:
         findings += _review_function([(workflow.task_handler, True, True)], sources, hosts, known, None)
     return tuple(findings)
