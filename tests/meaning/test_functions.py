@@ -329,6 +329,45 @@ async def test_a_function_that_needs_its_phase_on_every_path_loads(function):
     await check_paths(load(f"pay = when({function})", "int", SPARING).flow, {5: "", 15: "extra pay"})
 
 
+LATER = "at_time(ctx.chain.time)"
+SMALL_ARMS = ("n < 10", "lambda ctx: ctx.result(n) < 10", f"lambda ctx: all_of(n < 10, {LATER}), timeout=600")
+LARGE_ARMS = (
+    f"lambda ctx: all_of(n >= 10, {LATER}), timeout=600",
+    f"lambda ctx: all_of(not_(SMALL), {LATER}), timeout=600",
+    f"lambda ctx: {LATER} if ctx.result(n) >= 10 else False, timeout=600",
+    f"lambda ctx: ctx.result(n) >= 10 and {LATER}, timeout=600",
+    "lambda ctx: not Market.is_small(eth, ctx), after=[n]",
+    "lambda ctx: ctx.result({'eth': eth}['eth'].price) >= 10, after=[n]",
+    "lambda ctx: ctx.result([eth][0].price) >= 10, after=[n], timeout=600",
+)
+
+
+@pytest.mark.parametrize(("small", "large"), list(product(SMALL_ARMS, LARGE_ARMS)))
+def test_a_join_of_arms_that_code_may_keep_apart_does_not_load(small, large):
+    with pytest.raises(DefinitionError, match="may exclude each other"):
+        load(
+            f"small = when({small}); large = when({large}); pay = join([small, large])", "int", HOLDERS
+        ).flow.compile()
+
+
+@pytest.mark.parametrize(
+    ("arms", "expected"),
+    [
+        (
+            f"a = when(n < 10); b = otherwise(a, when=lambda ctx: {LATER}, timeout=600)",
+            {5: "a pay", 15: "b pay"},
+        ),
+        (
+            "; ".join(f"{name} = when(lambda ctx: at_time(ctx.result(n)), timeout=600)" for name in "ab"),
+            {5: "a b pay"},
+        ),
+    ],
+)
+@on_virtual_time
+async def test_a_join_follows_waits_that_the_compiler_can_tell_apart(arms, expected):
+    await check_paths(load(f"{arms}; pay = join([a, b])").flow, expected)
+
+
 def test_a_join_after_found_of_a_list_and_its_opposite_does_not_load():
     phases = "chase = when(found(late)); close = when(lambda ctx: not ctx.result(late)); last = join([chase, close])"
     with pytest.raises(DefinitionError, match="test 'late' in code"):

@@ -18,7 +18,7 @@ SOURCE = """
 from decimal import Decimal
 from hourglass import Context, Workflow
 flow = Workflow("flow", operator_set=1, threshold="66.67%")
-FLOOR = Decimal("0.97")
+FLOOR, PEG, LIMITS = Decimal("0.97"), Decimal(1), dict(usdc=Decimal("0.97"))
 class Terms:
     FLOOR = Decimal("0.97")
 @flow.immediate(timeout=60, decimals=2)
@@ -41,9 +41,17 @@ LOW = (
     "float(ctx.result(a))",
     "ctx.result(b) * Decimal('0.9')",
     "0.9 * ctx.result(b)",
+    "ctx.result(a) / PEG",
 )
 """Expressions that stand for about 0.9."""
-HIGH = ("Decimal('0.97')", "0.97", "FLOOR", "Terms.FLOOR", "fine.to_decimal(ctx.result(fine))")
+HIGH = (
+    "Decimal('0.97')",
+    "0.97",
+    "FLOOR",
+    "Terms.FLOOR",
+    "LIMITS['usdc']",
+    "fine.to_decimal(ctx.result(fine))",
+)
 """Expressions for 0.97."""
 MIXED = [*product(LOW, HIGH), ("ctx.result(a)", "1"), ("ctx.result(a)", "Decimal(ctx.payload.decode())")]
 RIGHT = (
@@ -95,6 +103,50 @@ def test_a_result_is_not_converted_or_tested_with_the_decimals_of_another_phase(
             module.a.to_decimal(fine)
         with pytest.raises(DefinitionError, match="'fine' has 8 decimals, and phase 'n' has none"):
             result_below(module.n, fine)
+
+
+@pytest.mark.parametrize(
+    ("value", "is_reported"),
+    [
+        ("ctx.result(a) * Decimal('1.05')", True),
+        ("Decimal(ctx.result(a))", True),
+        ("a.to_decimal(ctx.result(a)) * Decimal('1.05')", False),
+        ("ctx.result(a) * Decimal('0.01')", False),
+        ("Decimal(int(bool(a < ctx.result(b) * Decimal('0.97'))))", True),
+        ("Decimal(int(bool(a < ctx.result(b))))", False),
+    ],
+)
+def test_validate_reports_a_fraction_that_would_be_scaled_twice(value, is_reported, tmp_path):
+    source = SOURCE.replace("fine], timeout=60)", "fine], timeout=60, decimals=2)").replace(
+        "bool:", "Decimal:"
+    )
+    (file := tmp_path / "workflow.py").write_text(source.format(value))
+    with following(Rules.CHECKED):
+        assert ("units" in list_findings(runpy.run_path(str(file))["flow"])) == is_reported
+
+
+@pytest.mark.parametrize(
+    "phase",
+    ["when(result_above(1, 3000), after=[a])", "conditional(when=price_above(3000), after=[a], timeout=60)"],
+)
+def test_a_condition_on_the_integer_behind_a_decimal_does_not_load(phase):
+    helpers = "from hourglass import price_above, result_above\n" + SOURCE[
+        SOURCE.index("class Terms") :
+    ].format("True")
+    with (
+        following(Rules.CHECKED),
+        pytest.raises(DefinitionError, match="the integer of 'a', which has 2 decimals"),
+    ):
+        load(f"act = {phase}", "int", helpers).flow.compile()
+
+
+def test_a_phase_is_compared_with_a_result_of_the_same_decimals():
+    with following(Rules.CHECKED):
+        module = load("m = join([])", "int", SOURCE[SOURCE.index("class Terms") :].format("True"))
+        limit = context_for(module.is_below, results={module.a: 90, module.b: 92, module.fine: 8}).result(
+            module.b
+        )
+        assert (module.a < limit).value == 92
 
 
 @pytest.mark.parametrize("expression", RIGHT)

@@ -101,6 +101,8 @@ def find_misread_comparisons(phase: Phase[Any], condition: Condition, phases: Ph
                 f"it compares {compared.name!r}, which returns uint256 and is never negative, with {leaf.value}: "
                 "compare it with an unsigned number, such as 2**256 - 1."
             )
+        elif compared.decimals and leaf.value and not leaf.workflow:
+            yield _describe_raw_comparison(compared)
     if phase.watch is not None or phase.trigger_mode is TriggerMode.SOURCE:
         return
     listed = [other for name in phase._stated.after for other in resolve_phases([name], phases)]
@@ -115,3 +117,12 @@ def find_misread_comparisons(phase: Phase[Any], condition: Condition, phases: Ph
                 f"it reads its watched value as an int256 from {watched.name!r}, which returns "
                 f"{declared_type(watched)}: {remedy}."
             )
+        elif watched.decimals:
+            yield _describe_raw_comparison(watched)
+
+
+def _describe_raw_comparison(compared: Phase[Any]) -> str:
+    return (
+        f"it compares the integer of {compared.name!r}, which has {compared.decimals} decimals: compare the phase "
+        f'itself, as in `{compared.name} > Decimal("0.97")`.'
+    )

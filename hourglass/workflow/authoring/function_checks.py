@@ -126,7 +126,7 @@ def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iter
                 yield (
                     f"it would run only after both {phases[first].name!r} and {phases[second].name!r}, but their "
                     f"conditions test {subject} in code, and may exclude each other. To run after either, write the "
-                    "later branch as `otherwise(…, when=…)`, and the earlier one with a function that returns a bool. "
+                    "later branch as `otherwise(…, when=…)`, and the earlier one without a wait or a `timeout`. "
                     "To run after both, list the earlier branch in the `after` of the later one."
                 )
 
@@ -150,11 +150,26 @@ def _list_tests(index: PhaseIndex, among: set[PhaseIndex], requirements: Require
     for phase in (phases[other] for other in among):
         if phase._branch is None or not outcomes.is_taken(index).implies(outcomes.is_taken(phase.index)):
             continue
-        function = find_test(phase)
-        if function is not None or isinstance(phase.when, NonEmptyResult):
-            tests |= dict.fromkeys(map(repr, (*phase._stated.required, *phase._stated.checked)), True)
-        if function is not None and Reach.of(function).reads_inputs(phase.workflow):
-            tests[INPUTS] = True
+        tests |= dict.fromkeys(_list_tested_in_code(phase, phases), True)
         compared = set.union(*tested_phases([phase._stated.condition]))
         tests = {repr(phases[other].name): False for other in compared} | tests
     return tests
+
+
+def _list_tested_in_code(phase: Phase[Any], phases: Phases) -> Iterator[str]:
+    """Yield the results and inputs by which a phase's function may decide against it, whether or not it also waits."""
+    named = map(repr, (*phase._stated.required, *phase._stated.checked))
+    if (function := phase._stated.test or _find_function(phase)) is None:
+        yield from named if isinstance(phase.when, NonEmptyResult) else ()
+        return
+    reach = Reach.of(function)
+    if phase._stated.test is None and reach.may_wait and not (reach.has_jump or reach.has_choice):
+        # It passes the other results to its wait, as it would a request's ID.
+        compared = (*reach.tested_phases, *reach.list_compared(phases))
+        yield from (repr(other.name) for other in compared)
+        return
+    yield from named
+    if reach.reads_inputs(phase.workflow):
+        yield INPUTS
+    if not reach.is_known:
+        yield from (repr(other.name) for other in resolve_phases(phase._stated.after, phases))

@@ -140,13 +140,17 @@ class Reach:
     @property
     def may_short_circuit(self) -> bool:
         """True if the code may return without evaluating all of its expressions."""
-        has_jump = any(map(_is_branching, self._list_operations()))
         is_joined = any(
             len(list(leaves_of(use.value))) > 1 for use in self.uses if isinstance(use.value, Condition)
         )
         names = ("any", "all", "any_of", "all_of")
         has_operator = any(map(self.uses_name, names))
-        return has_jump or is_joined or has_operator or self.has_choice or self.catches_errors
+        return self.has_jump or is_joined or has_operator or self.has_choice or self.catches_errors
+
+    @property
+    def has_jump(self) -> bool:
+        """True if the code makes a decision of its own, as with `if` or `or`."""
+        return any(map(_is_branching, self._list_operations()))
 
     @property
     def begins_with_result(self) -> bool:

@@ -642,16 +642,18 @@ def _result_condition(
             f"the state machine compares {phase.name!r} only with numbers, not with {value!r:.40}: "
             f"{describe_function_remedy(phase.name)}. Chain further cases with `otherwise(…, when=…)`."
         )
-    if isinstance(phase, PhaseReference) and phase.decimals is not None:
+    if isinstance(phase, PhaseReference) and isinstance(value, ScaledInteger):
+        if value.decimals != (phase.decimals or 0):
+            raise TriggerError(
+                f"the result of {value.phase!r} has {value.decimals} decimals, and phase {phase.name!r} has "
+                f"{phase.decimals or 'none'}: compare `{_spell_result(phase)}` with "
+                f"`{value.phase}.to_decimal(ctx.result({value.phase}))`."
+            )
+    elif isinstance(phase, PhaseReference) and phase.decimals is not None:
         # Zero is the same in every unit.
         value = 0 if type(value) is int and not value else _scale_exactly(value, phase.name, phase.decimals)
     elif isinstance(value, Decimal):
         raise TriggerError(f"{value!r} needs the object of a phase with `decimals`: pass that, or an int.")
-    elif isinstance(phase, PhaseReference) and isinstance(value, ScaledInteger) and value.decimals:
-        raise TriggerError(
-            f"the result of {value.phase!r} has {value.decimals} decimals, and phase {phase.name!r} has none: compare "
-            f"`ctx.result({phase.name})` with `{value.phase}.to_decimal(ctx.result({value.phase}))`."
-        )
     value = int(value) if isinstance(value, bool) or is_plain_integer(value) else value
     is_uint256 = isinstance(phase, PhaseReference) and phase.result_type.abi == "uint256"
     is_unsigned = is_uint256 and type(value) is int and MAX_VALUE < value <= UINT256_MAX

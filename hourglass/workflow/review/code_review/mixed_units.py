@@ -1,6 +1,7 @@
 """Finds a result with `decimals` that is compared with, added to or subtracted from a number in another unit."""
 
 import ast
+import inspect
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -39,14 +40,16 @@ def review_units(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
     """Yield a finding for each such expression in the phases' code. An agent can reject only some of them."""
     sources = SourceCache(read)
     roots = (each for phase in workflow.phases for each in (phase.handler, phase.watch, phase.when))
+    scaling = {inspect.unwrap(phase.handler) for phase in workflow.phases if phase.decimals}
     for function in dict.fromkeys(helper for root in roots for helper in with_helpers(root)):
         if (tree := sources.find_function_node(function)) is None:
             continue
         units, file = _Units.of(function, tree), function.__code__.co_filename
+        scaled_again = units.list_scaled_returns(tree) if function in scaling else []
         for node in ast.walk(tree):
             if not isinstance(node, ast.expr) or sources.is_suppressed(file, node, MIXED_UNITS):
                 continue
-            if (is_certain := units.mixes(node)) or units.has_tiny_bound(node):
+            if (is_certain := node in scaled_again or units.mixes(node)) or units.has_tiny_bound(node):
                 is_error = is_certain and workflow._rules >= Rules.CHECKED
                 yield CodeFinding(file, node.lineno, ast.unparse(node), MIXED_UNITS, None, is_error)
 
@@ -75,8 +78,21 @@ class _Units:
         return units
 
     def mixes(self, node: ast.expr) -> bool:
-        units = filter(None, map(self.unit_of, _list_operands(node)))
+        operands = _list_operands(node)
+        units = [unit for unit in map(self.unit_of, operands) if unit is not None]
+        phases = [phase for phase in map(self._value_of, operands) if isinstance(phase, PhaseReference)]
+        if any(
+            phase.decimals for phase in phases
+        ):  # Such a phase scales the fraction that it is compared with.
+            return any(unit.decimals and unit.is_fraction for unit in units)
         return any(first.clashes_with(second) for first, second in combinations(units, 2))
+
+    def list_scaled_returns(self, handler: ast.AST) -> list[ast.expr]:
+        """Return the values with which a handler returns a scaled number as a fraction, which is scaled again."""
+        returned = (node.value for node in ast.walk(handler) if isinstance(node, ast.Return) and node.value)
+        return [
+            node for node in returned if (unit := self.unit_of(node)) and unit.decimals and unit.is_fraction
+        ]
 
     def has_tiny_bound(self, node: ast.expr) -> bool:
         """Return True for a comparison such as `ctx.result(price) < 1`, whose bound stands for less than a tenth."""
@@ -116,7 +132,7 @@ class _Units:
         if unit is None or not unit.decimals or not isinstance(value, int | float | Decimal):
             return None
         is_fraction = unit.is_fraction or isinstance(operator, ast.Div) or not isinstance(value, int)
-        if Decimal(str(value)).normalize().as_tuple().digits == (1,):
+        if value != 1 and Decimal(str(value)).normalize().as_tuple().digits == (1,):
             return None
         return Unit(unit.decimals, is_fraction)
 
@@ -129,7 +145,7 @@ class _Units:
                 return None
 
     def _value_of(self, node: ast.expr) -> object:
-        """Return the value of a literal, a global variable or an attribute of one. Return None for anything else."""
+        """Return the value of a literal, a global variable, or a member of one. Return None for anything else."""
         match node:
             case ast.Constant(value):
                 return value
@@ -142,6 +158,9 @@ class _Units:
                 return self.variables.get(name)
             case ast.Attribute(owner, name):
                 return read_attribute(self._value_of(owner), name)
+            case ast.Subscript(owner, ast.Constant(key)):
+                table = self._value_of(owner)
+                return table.get(key) if type(table) is dict else None
         return None
 
 
