@@ -14,6 +14,7 @@ from hourglass.errors import DefinitionError, HandlerError
 from hourglass.operations.review.offline import offline_findings
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.authoring.compiling import run_when_function
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.rules import STATED_RULES, Rules
 
 HOLDERS = """
@@ -107,6 +108,9 @@ async def decide(function, helpers=HOLDERS):
         ("lambda ctx: ctx.result(n) and None", "returned None"),
         ("lambda ctx: (ctx.result(n) > 10,)", "returned tuple"),
         ("if_safe", "tests the phase 'n' itself"),
+        ("lambda ctx: SMALL if n == len(ctx.payload) else TINY", "tests the phase 'n' itself"),
+        ("lambda ctx: SMALL if 5 != n else TINY", "tests the phase 'n' itself"),
+        ("lambda ctx: SMALL if n in SEVERE else TINY", "tests the phase 'n' itself"),
     ],
 )
 async def test_a_value_that_cannot_decide_raises_an_error(function, cause):
@@ -214,10 +218,16 @@ def test_validate_finds_a_phase_that_code_tests_instead_of_its_result():
     async def hold(ctx) -> bool:
         return is_safe is True
 
+    level, levels = IntEnum("Level", "LOW HIGH"), {1, 2}
+
+    @flow.when(lambda ctx: price > 0)
+    async def report(ctx) -> bool:
+        return any([price == level.HIGH, 90 == price, price in levels, price in [is_safe, buy]])  # noqa: SIM300
+
     findings = [
         finding for finding in offline_findings(flow, flow.compile(), ()) if finding.rule == "phase_as_value"
     ]
-    assert [finding.severity.name for finding in findings] == ["ERROR"] * 5
+    assert [finding.severity.name for finding in findings] == ["ERROR"] * 8
 
 
 async def is_big(ctx):
@@ -272,6 +282,7 @@ def test_validate_reports_a_slip_in_a_function_once():
             "may exclude each other",
         ),
         ("pay = when(eth.is_open, timeout=60)", "computed once"),
+        ("pay = when(lambda ctx: ctx.chain.time > 5 and n > 0, timeout=60)", "computed once"),
     ],
 )
 def test_a_function_that_would_be_skipped_in_silence_does_not_load(phases, remedy):
@@ -366,6 +377,39 @@ def test_a_join_of_arms_that_code_may_keep_apart_does_not_load(small, large):
 @on_virtual_time
 async def test_a_join_follows_waits_that_the_compiler_can_tell_apart(arms, expected):
     await check_paths(load(f"{arms}; pay = join([a, b])").flow, expected)
+
+
+PAYMENTS = """
+from hourglass import contract
+ABI = "event Transfer(address indexed to); event Cancelled(uint256 id); event Disputed(uint256 id);"
+shop = contract("0x" + "51" * 20, abi=ABI)
+def built(ctx):
+    token = contract("0x" + "70" * 20, abi=ABI)
+    return chain_event(token, token.Transfer)
+def looked_up(ctx): return chain_event(shop, getattr(shop, "Transfer"))
+def spelled(ctx): return chain_event(shop, "Transfer" + ctx.payload.decode())
+"""
+
+
+def load_instalments(payment):
+    first = f"lambda ctx: any_of({payment}(ctx), chain_event(shop, shop.Cancelled))"
+    second = f"lambda ctx: any_of({payment}(ctx), chain_event(shop, shop.Disputed))"
+    return load(
+        f"a = when({first}, timeout=600); b = when({second}, after=[a], timeout=600)", "int", PAYMENTS
+    )
+
+
+@pytest.mark.parametrize("payment", ["built", "looked_up"])
+def test_one_log_cannot_end_two_waits_whose_code_does_not_name_its_event(payment):
+    phases = load_instalments(payment).flow.compile().phases
+    assert [phase.metadata.endswith(EARLIER_EVENTS_MARKER) for phase in phases[-2:]] == [True, False]
+
+
+async def test_a_wait_for_an_event_that_the_compiler_did_not_know_of_raises_an_error():
+    module = load_instalments("spelled")
+    context = context_for(module.a, payload=b"(address)")
+    with pytest.raises(DefinitionError, match="could also end the wait of 'b'"):
+        await run_when_function(module.a.when, module.a, module.flow.phases, context, Rules.CHECKED)
 
 
 def test_a_join_after_found_of_a_list_and_its_opposite_does_not_load():

@@ -187,19 +187,20 @@ class Phase(PhaseReference[T]):
         return id(self)
 
     def __eq__(self, other: object) -> bool:
-        self._record_use_as_value(is_truth_value=False)
+        self._record_use_as_value(is_constant=other is not None and not isinstance(other, PhaseReference))
         return self is other
 
     def __bool__(self) -> bool:
-        self._record_use_as_value(is_truth_value=True)
+        self._record_use_as_value(is_constant=True)
         return True
 
     def _is_placeholder(self, result: bytes) -> bool:
         return self._gate is not None and result == SKIPPED_RESULT
 
-    def _record_use_as_value(self, is_truth_value: bool) -> None:
+    def _record_use_as_value(self, is_constant: bool) -> None:
+        """Note a test of the phase itself. It `is_constant` unless the code may only be looking the phase up."""
         if (uses := _phases_as_values.get()) is not None:
-            uses.append((self.name, is_truth_value))
+            uses.append((self.name, is_constant))
 
     def __lt__(self, value: int | Decimal) -> Condition:
         return compare_phase(self, Comparison.LESS, value)
@@ -291,7 +292,7 @@ def _attempt_cache_key(phase: Phase[Any], context: Context) -> tuple[object, ...
 async def call_when_function(function: When, context: Context, is_strict: bool) -> object:
     """Call a condition's function and return its result, awaiting it if necessary. Exceptions propagate.
 
-    Without `is_strict`, a phase may serve as a truth value on the way to a condition, as in release 0.9.0.
+    Without `is_strict`, a phase may be tested itself on the way to a condition, as in release 0.9.0.
     """
     uses = list[tuple[str, bool]]()
     recording = _phases_as_values.set(uses)
@@ -300,15 +301,15 @@ async def call_when_function(function: When, context: Context, is_strict: bool) 
         given = await given if inspect.isawaitable(given) else given
     finally:
         _phases_as_values.reset(recording)
-    for name, is_truth_value in uses:
+    for name, is_constant in uses:
         if isinstance(given, bool):
             raise TriggerError(
                 f"the condition is {given} for every result, because it tests the phase {name!r} itself: test "
                 f"`ctx.result({name})`, or use result_equals or result_differs."
             )
-        if is_truth_value and is_strict:
+        if is_constant and is_strict:
             raise TriggerError(
-                f"the function tests the phase {name!r} itself, which is true for every result: test "
+                f"the function tests the phase {name!r} itself, which gives the same answer for every result: test "
                 f"`ctx.result({name})`, or join conditions with all_of and any_of."
             )
     return given

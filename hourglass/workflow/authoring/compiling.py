@@ -7,6 +7,7 @@ from typing import Any
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When, call_when_function
 from hourglass.workflow.authoring.comparisons import has_new_comparison, read_condition
+from hourglass.workflow.authoring.earlier_events import check_foreseen_events
 from hourglass.workflow.authoring.function_values import run_function
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
@@ -164,6 +165,8 @@ async def run_when_function(
             raise TriggerError("only an int or a Decimal can be compared in this release: build it again.")
         return given
     stated = await run_function(function, phase, phases, context, rules)
+    if rules >= Rules.CHECKED:
+        check_foreseen_events(stated, phase, phases)
     condition = read_condition(stated, phase, phase._branch is not None, phases)
     if is_left_to_operators(condition):
         return condition

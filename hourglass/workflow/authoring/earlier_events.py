@@ -7,7 +7,7 @@ from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.triggers import NonEmptyResult
-from hourglass.workflow.conditions.trigger_conditions import ANY_TOPIC
+from hourglass.workflow.conditions.trigger_conditions import ANY_TOPIC, Condition, TriggerError
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
 from hourglass.workflow.identifiers import Address
@@ -53,6 +53,19 @@ def awaited_events(phase: Phase[Any]) -> list[AwaitedLogs]:
         return [AwaitedLogs()] if topics is None else [AwaitedLogs(None, (topic,)) for topic in topics]
     events = () if phase._stated.condition is None else chain_events(phase._stated.condition)
     return [AwaitedLogs(event.emitter, event.topics) for event in events]
+
+
+def check_foreseen_events(condition: Condition, phase: Phase[Any], phases: Phases) -> None:
+    """Raise TriggerError if a function waits for an event that the compiler did not know of."""
+    foreseen = awaited_events(phase)
+    for event in chain_events(condition):
+        is_foreseen = any(logs.overlaps(AwaitedLogs(event.emitter, event.topics)) for logs in foreseen)
+        rivals = (other for other in phases if other.index != phase.index and awaited_events(other))
+        if not is_foreseen and (rival := next(rivals, None)) is not None:
+            raise TriggerError(
+                f"the function waits for an event that its code does not name, so one log could also end the wait of "
+                f"{rival.name!r}: name the event through a contract object in a global variable."
+            )
 
 
 def list_ancestors(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:

@@ -38,6 +38,8 @@ WRAPPERS = (SimpleNamespace, type(cache(print)))
 """Types of the standard library whose objects can hold the author's code or conditions."""
 INPUTS = ("payload", "payload_as", "event", "chain", "http", "execution_id", "attempt", "deadline")
 """The attributes of a context, other than results, that a function can decide by."""
+EVENT_SOURCES = ("contract", "getattr")
+"""The functions with which code can get an event that it does not name."""
 HELD = "(held)"
 """The `method` of a value from a collection or a default argument, whose use the bytecode does not show."""
 
@@ -112,8 +114,9 @@ class Reach:
 
     @property
     def polls(self) -> bool:
-        """True if the code returns no condition, but reads something that can change while its phase waits."""
-        return not self.builds_condition and (self.uses_name("chain") or self.uses_name("http"))
+        """True if the code builds no wait, but reads something that can change while its phase waits."""
+        builds_no_wait = not self.builds_condition or (self.is_known and not self.may_wait)
+        return builds_no_wait and (self.uses_name("chain") or self.uses_name("http"))
 
     @property
     def tested_phases(self) -> list[Phase[Any]]:
@@ -181,6 +184,8 @@ class Reach:
         topics = [event.topics[0] for condition in conditions for event in chain_events(condition)]
         if not any(use.value is triggers.chain_event for use in self.uses):
             return topics
+        if any(map(self.uses_name, EVENT_SOURCES)):
+            return None
         named = [event.topic for event in self._list_named_events()]
         return topics + named if named else None
 

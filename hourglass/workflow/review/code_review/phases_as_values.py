@@ -3,15 +3,19 @@
 import ast
 import inspect
 from collections.abc import Iterator
+from decimal import Decimal
+from enum import Enum, EnumType
 
 from hourglass.workflow.authoring.named_phases import list_variables
-from hourglass.workflow.authoring.reachable_code import Reach
+from hourglass.workflow.authoring.reachable_code import COLLECTIONS, Reach, read_attribute
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.handler.context import PhaseReference
 from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache
 from hourglass.workflow.review.code_review.rules import PHASE_AS_VALUE
 from hourglass.workflow.rules import Rules
+
+PLAIN_TYPES = (int, float, str, bytes, Decimal, Enum)
 
 
 def review_phase_values(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
@@ -27,10 +31,11 @@ def review_phase_values(workflow: Workflow, read: ReadSource) -> Iterator[CodeFi
         body = tree.body if isinstance(tree.body, list) else [tree.body]
         nodes = [node for statement in body for node in ast.walk(statement)]
         own = {*function.__code__.co_varnames, *function.__code__.co_cellvars, *_list_bound(nodes)}
+        outer = {name: value for name, value in variables.items() if name not in own}
         for name in (
-            tested for node in nodes for tested in _list_tested(node) if isinstance(tested, ast.Name)
+            tested for node in nodes for tested in _list_tested(node, outer) if isinstance(tested, ast.Name)
         ):
-            is_phase = name.id not in own and isinstance(variables.get(name.id), PhaseReference | Condition)
+            is_phase = isinstance(outer.get(name.id), PhaseReference | Condition)
             if is_phase and not sources.is_suppressed(file, name, PHASE_AS_VALUE):
                 yield CodeFinding(file, name.lineno, name.id, PHASE_AS_VALUE, None, is_error)
 
@@ -43,19 +48,37 @@ def _list_bound(nodes: list[ast.AST]) -> Iterator[str]:
                 yield name
 
 
-def _list_tested(node: ast.AST) -> list[ast.expr]:
+def _list_tested(node: ast.AST, variables: dict[str, object]) -> list[ast.expr]:
     match node:
         case ast.BoolOp(values=[*tested, _]):
             return tested
         case ast.If(test) | ast.IfExp(test) | ast.While(test) | ast.UnaryOp(ast.Not(), test):
             return test.values[-1:] if isinstance(test, ast.BoolOp) else [test]
-        case ast.Compare(left, [ast.Eq() | ast.NotEq()], [ast.Constant()]):
-            return [left]
         case ast.Compare(left, [ast.Is() | ast.IsNot()], [ast.Constant(bool())]):
             return [left]
-        case ast.Compare(
-            left, [ast.In() | ast.NotIn()], [ast.Set(members) | ast.Tuple(members) | ast.List(members)]
-        ):
-            return [left] if any(isinstance(member, ast.Constant) for member in members) else []
+        case ast.Compare(left, [ast.Eq() | ast.NotEq() | ast.In() | ast.NotIn()], [right]):
+            return [left] if _is_plain(right, variables) else [right] if _is_plain(left, variables) else []
         case _:
             return []
+
+
+def _is_plain(node: ast.expr, variables: dict[str, object]) -> bool:
+    """Return True for a literal or a global constant that could be a result, or for a collection with one."""
+    if isinstance(node, ast.Set | ast.Tuple | ast.List):
+        return any(_is_plain(member, variables) for member in node.elts)
+    value = _look_up(node, variables)
+    members = value if isinstance(value, (dict, *COLLECTIONS)) else [value]
+    return any(isinstance(member, PLAIN_TYPES) for member in members)
+
+
+def _look_up(node: ast.expr, variables: dict[str, object]) -> object:
+    match node:
+        case ast.Constant(value):
+            return value
+        case ast.Name(name):
+            return variables.get(name)
+        case ast.Attribute(owner, name):
+            value = _look_up(owner, variables)
+            return value.__members__.get(name) if isinstance(value, EnumType) else read_attribute(value, name)
+        case _:
+            return None
