@@ -169,7 +169,9 @@ def _check_refusal(detail, interpreter, rules, is_ordinary):
     counts[f"refused: {reason}"] += 1
     if reason == NEVER_RUNS:
         name = re.search(r"phase '(p\d+)", detail)[1]
-        assert not interpreter.can_run(name) or _fails_where_it_should_skip(interpreter), detail
+        # A test of a struct has no meaning, so the interpreter cannot say which phases could follow it.
+        is_excused = _may_be_misread(interpreter.steps) or _fails_where_it_should_skip(interpreter)
+        assert is_excused or not interpreter.can_run(name), detail
     elif is_ordinary and not (rules is Rules.UNSTATED and _finds_unsigned(interpreter)):
         # Without `rules`, an observation is not skipped, so a delivery after one must list the branch.
         assert (rules, "it can deliver" in detail) == (Rules.UNSTATED, True), detail

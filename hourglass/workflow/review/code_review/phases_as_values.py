@@ -73,8 +73,8 @@ def _is_plain(node: ast.expr, variables: dict[str, object]) -> bool:
 
 def _look_up(node: ast.expr, variables: dict[str, object]) -> object:
     match node:
-        case ast.Constant(value):
-            return value
+        case ast.Constant(literal):
+            return literal
         case ast.Name(name):
             return variables.get(name)
         case ast.Attribute(owner, name):
