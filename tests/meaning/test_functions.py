@@ -107,6 +107,7 @@ async def decide(function, helpers=HOLDERS):
         ("lambda ctx: result_below(0, 10)", "tests phase 'n', which it does not wait for"),
         ("lambda ctx: ctx.result(n) and None", "returned None"),
         ("lambda ctx: (ctx.result(n) > 10,)", "returned tuple"),
+        ("lambda ctx: [n > 10, n > 20]", "a list of conditions"),
         ("if_safe", "tests the phase 'n' itself"),
         ("lambda ctx: SMALL if n == len(ctx.payload) else TINY", "tests the phase 'n' itself"),
         ("lambda ctx: SMALL if 5 != n else TINY", "tests the phase 'n' itself"),

@@ -4,6 +4,7 @@ import runpy
 from contextlib import suppress
 from decimal import Decimal
 from itertools import product
+from random import Random
 
 import pytest
 from meaning.comparison import following
@@ -59,6 +60,10 @@ RIGHT = (
     "a.to_decimal(ctx.result(a)) < fine.to_decimal(ctx.result(fine))",
     "ctx.result(a) < ctx.result(b)",
     "ctx.result(a) < 97",
+    "ctx.result(a) < int(FLOOR * 100)",
+    "Decimal(ctx.result(a)) < FLOOR * 100",
+    "Decimal(ctx.result(a)) / 10**2 < FLOOR",
+    "Decimal(ctx.result(a)) / ctx.result(b) < PEG * (1 - Decimal('0.01'))",
     "ctx.result(a) / 100 < 0.97",
     "ctx.result(a) * Decimal('0.01') < FLOOR",
     "ctx.result(a) * 10**6 < ctx.result(fine)",
@@ -84,6 +89,50 @@ async def judge(expression, folder):
 async def test_validate_reports_each_comparison_that_mixes_units(tmp_path):
     spellings = [text for low, high in MIXED for text in (f"{low} < {high}", f"{high} > {low}")]
     assert [text for text in spellings if not (await judge(text, tmp_path))[1]] == []
+
+
+KEEPING = (
+    "abs({})",
+    "max({0}, {0})",
+    "sum([{0}, {0}]) / 2",
+    "sorted([{0}, {0}])[0]",
+    "({0} if ctx.payload else {0})",
+)
+"""Forms that keep the unit of any number."""
+OF_SCALED = (*KEEPING, "int({})", "round({})", "Decimal({})", "float({})", "({}) * 2", "({}) * (1 - FLOOR)")
+OF_FRACTION = (
+    *KEEPING,
+    "round({}, 2)",
+    "({}) * FLOOR",
+    "({}) * (1 - FLOOR)",
+    "({}) / PEG",
+    "({}) - FLOOR",
+    "3 * ({})",
+)
+
+
+def nest(random, start, forms):
+    for form in random.choices(forms, k=random.randrange(3)):
+        start = form.format(start)
+    return start
+
+
+async def test_validate_follows_units_through_nested_arithmetic(tmp_path):
+    random, missed = Random(0), []
+    for _ in range(150):
+        low = nest(random, "ctx.result(a)", OF_SCALED)
+        high = nest(random, random.choice([*HIGH, "Decimal(97) / 100"]), OF_FRACTION)
+        missed += [] if (await judge(text := f"{high} > {low}", tmp_path))[1] else [text]
+    assert missed == []
+
+
+@pytest.mark.parametrize("function", ["Rule().is_low", "partial(Rule.is_low, None)"])
+def test_validate_reads_a_method_and_a_partial(function, tmp_path):
+    rule = "from functools import partial\nclass Rule:\n    def is_low(self, ctx): return FLOOR > ctx.result(a)\n"
+    branch = f"@flow.when({function})\nasync def act(ctx: Context) -> int: ...\n"
+    (file := tmp_path / "workflow.py").write_text(SOURCE.format("True") + rule + branch)
+    with following(Rules.CHECKED):
+        assert "units" in list_findings(runpy.run_path(str(file))["flow"])
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,11 @@ async def run_function(
     if isinstance(given, NonEmptyResult):
         _check_test(given, phases, context)
         return given(context)
+    if isinstance(given, list | set) and any(isinstance(member, Condition | Phase) for member in given):
+        raise TriggerError(
+            "the condition's function returned a list of conditions, which is true whatever they say: join them with "
+            "`all_of(*…)` or `any_of(*…)`."
+        )
     if isinstance(given, int | list | dict | set) or type(given) is str:
         return Always() if given else NEVER
     if not isinstance(given, Condition | Phase):  # A tuple or a zero word would be true, and None is a slip.

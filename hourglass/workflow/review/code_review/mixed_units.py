@@ -2,23 +2,39 @@
 
 import ast
 import inspect
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from decimal import Decimal, InvalidOperation
 from itertools import combinations
+from operator import add, mul, sub, truediv
 from types import FunctionType
 from typing import NamedTuple
 
-from hourglass.workflow.authoring.named_phases import list_variables, with_helpers
-from hourglass.workflow.authoring.reachable_code import read_attribute
+from hourglass.workflow.authoring.named_phases import list_variables
+from hourglass.workflow.authoring.reachable_code import Reach, read_attribute
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.handler.context import PhaseReference
 from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache
 from hourglass.workflow.review.code_review.rules import MIXED_UNITS
 from hourglass.workflow.rules import Rules
 
-UNIT_KEEPING_CALLS = ("abs", "min", "max")
+NUMBERS = (int, float, Decimal)
+COMPARING_CALLS = ("min", "max")
+UNIT_KEEPING_CALLS = (
+    "abs",
+    "sum",
+    "sorted",
+    "median",
+    "median_low",
+    "median_high",
+    "mean",
+    "fmean",
+    "fsum",
+    "round",
+)
+ROUNDING_CALLS = ("int", "floor", "ceil", "trunc")
+ARITHMETIC: dict[type, Callable[..., object]] = {ast.Add: add, ast.Sub: sub, ast.Mult: mul, ast.Div: truediv}
 
 
 class Unit(NamedTuple):
@@ -39,9 +55,10 @@ UNSCALED, SOME_FRACTION = Unit(0, True), Unit(None, True)
 def review_units(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
     """Yield a finding for each such expression in the phases' code. An agent can reject only some of them."""
     sources = SourceCache(read)
-    roots = (each for phase in workflow.phases for each in (phase.handler, phase.watch, phase.when))
+    codes = (code for phase in workflow.phases for code in (phase.handler, phase.watch, phase.when))
+    roots = map(inspect.unwrap, filter(None, codes))
     scaling = {inspect.unwrap(phase.handler) for phase in workflow.phases if phase.decimals}
-    for function in dict.fromkeys(helper for root in roots for helper in with_helpers(root)):
+    for function in dict.fromkeys(helper for root in roots for helper in Reach.of(root).functions):
         if (tree := sources.find_function_node(function)) is None:
             continue
         units, file = _Units.of(function, tree), function.__code__.co_filename
@@ -105,7 +122,7 @@ class _Units:
         if decimals := self._decimals_of_result(node):
             return Unit(decimals, False)
         if isinstance(self._value_of(node), Decimal | float):
-            return UNSCALED
+            return SOME_FRACTION if self._is_scaled_up(node) else UNSCALED
         match node:
             case ast.Attribute(owner, "value") | ast.UnaryOp(ast.USub(), owner):
                 return self.unit_of(owner)
@@ -114,27 +131,61 @@ class _Units:
                 return SOME_FRACTION if inner is None else Unit(inner.decimals, True)
             case ast.Call(ast.Attribute(attr="to_decimal")):
                 return UNSCALED
-            case ast.BinOp(left, ast.Mult() as operator, right):
-                return self._scale(left, operator, right) or self._scale(right, operator, left)
-            case ast.BinOp(left, ast.Div() | ast.FloorDiv() as operator, right):
-                return self._scale(left, operator, right)
+            case ast.Call(ast.Name(name) | ast.Attribute(attr=name), [first, *_]) if (
+                name in UNIT_KEEPING_CALLS
+            ):
+                return self.unit_of(first)
+            case ast.Call(ast.Name(name) | ast.Attribute(attr=name), [first]) if name in ROUNDING_CALLS:
+                inner = self.unit_of(first)
+                return Unit(inner.decimals, False) if inner and inner.decimals else None
+            case ast.Call(ast.Attribute(owner, "quantize" | "normalize")) | ast.Subscript(owner):
+                return self.unit_of(owner)
+            case ast.List(members) | ast.Tuple(members):
+                return self._common_unit(members)
+            case ast.IfExp(_, chosen, other):
+                return self._common_unit([chosen, other])
+            case ast.BinOp(left, ast.Mult() | ast.Div() | ast.FloorDiv() | ast.Pow() as operator, right):
+                return self._unit_of_product(left, operator, right)
             case ast.Name(name):
                 return self.assigned.get(name)
             case ast.Compare():
                 return None
             case _:
-                units = set(map(self.unit_of, _list_operands(node))) - {None}
-                return units.pop() if len(units) == 1 else None
+                return self._common_unit(_list_operands(node), needs_all=False)
+
+    def _common_unit(self, nodes: list[ast.expr], needs_all: bool = True) -> Unit | None:
+        units = {unit for unit in map(self.unit_of, nodes) if unit or needs_all}
+        if len(units) > 1 and units <= {UNSCALED, SOME_FRACTION}:
+            return SOME_FRACTION
+        return units.pop() if len(units) == 1 else None
+
+    def _unit_of_product(self, left: ast.expr, operator: ast.operator, right: ast.expr) -> Unit | None:
+        units = list(filter(None, map(self.unit_of, (left, right))))
+        if any(unit.decimals for unit in units):
+            swapped = self._scale(right, operator, left) if isinstance(operator, ast.Mult) else None
+            return None if isinstance(operator, ast.Pow) else self._scale(left, operator, right) or swapped
+        # Only a factor that is known to be small rules out that the author has scaled the fraction.
+        is_small = all(self._is_unscaled(node) for node in (left, right))
+        return None if not units else UNSCALED if is_small else SOME_FRACTION
+
+    def _is_scaled_up(self, node: ast.expr) -> bool:
+        """Return True for a product with a power of ten, such as `FLOOR * 100`."""
+        factors = (
+            (node.left, node.right) if isinstance(node, ast.BinOp) and isinstance(node.op, ast.Mult) else ()
+        )
+        return not all(map(self._is_unscaled, factors))
+
+    def _is_unscaled(self, node: ast.expr) -> bool:
+        value = self._value_of(node)
+        return not _is_power_of_ten(value) if isinstance(value, NUMBERS) else self.unit_of(node) == UNSCALED
 
     def _scale(self, node: ast.expr, operator: ast.operator, factor: ast.expr) -> Unit | None:
         """Return the unit of a scaled number times or over a constant. A power of ten may convert it."""
         unit, value = self.unit_of(node), self._value_of(factor)
-        if unit is None or not unit.decimals or not isinstance(value, int | float | Decimal):
+        if unit is None or not unit.decimals or not isinstance(value, NUMBERS):
             return None
         is_fraction = unit.is_fraction or isinstance(operator, ast.Div) or not isinstance(value, int)
-        if value != 1 and Decimal(str(value)).normalize().as_tuple().digits == (1,):
-            return None
-        return Unit(unit.decimals, is_fraction)
+        return None if _is_power_of_ten(value) else Unit(unit.decimals, is_fraction)
 
     def _decimals_of_result(self, node: ast.expr) -> int | None:
         match node:
@@ -158,10 +209,19 @@ class _Units:
                 return self.variables.get(name)
             case ast.Attribute(owner, name):
                 return read_attribute(self._value_of(owner), name)
+            case ast.BinOp(left, operator, right) if type(operator) in ARITHMETIC:
+                numbers = self._value_of(left), self._value_of(right)
+                if all(isinstance(number, NUMBERS) for number in numbers):
+                    with suppress(ArithmeticError, TypeError):
+                        return ARITHMETIC[type(operator)](*numbers)
             case ast.Subscript(owner, ast.Constant(key)):
                 table = self._value_of(owner)
                 return table.get(key) if type(table) is dict else None
         return None
+
+
+def _is_power_of_ten(value: float | Decimal) -> bool:
+    return value != 1 and Decimal(str(value)).normalize().as_tuple().digits == (1,)
 
 
 def _list_operands(node: ast.expr) -> list[ast.expr]:
@@ -171,7 +231,7 @@ def _list_operands(node: ast.expr) -> list[ast.expr]:
             return [left, *others]
         case ast.BinOp(left, ast.Add() | ast.Sub(), right):
             return [left, right]
-        case ast.Call(ast.Name(name), arguments) if name in UNIT_KEEPING_CALLS:
+        case ast.Call(ast.Name(name), arguments) if name in COMPARING_CALLS:
             return arguments
         case _:
             return []
