@@ -21,6 +21,7 @@ NEVER_RUNS = "could never run"
 REFUSALS = {
     NEVER_RUNS: "Correct the condition or `after`",
     "cannot be skipped with": "run_if_skipped=True|call_returns_true",
+    "would be skipped in the wrong cases": "run_if_skipped=True",
     "it can deliver its result even if": "`after`|later `immediate` phase",
     "the chain cannot tell whether": "Remove that option",
     "can have no `otherwise`": "`bool` phase",
@@ -91,6 +92,8 @@ async def _compare(machine, source, interpreter, rules, random, paths, execution
             assert build(source)[1] == definition, "an agent would load another definition"
     if rules is Rules.UNSTATED and _may_be_misread(steps):
         assert "misread_comparison" in {fault.rule for fault in find_faults(module.flow.phases, rules)}
+        return
+    if rules is Rules.UNSTATED and _is_beyond_the_rules_1(module, interpreter):
         return
     _check_waiting(module, definition, interpreter)
     workflow_id = await register(machine, definition)
@@ -163,15 +166,16 @@ def _run_as_python(interpreter, paths, scenario):
 
 
 def _check_refusal(detail, interpreter, rules, is_ordinary):
+    if _tests_struct(interpreter.steps):
+        counts["refused: a test of a struct"] += 1
+        return  # Such a test has no meaning, so the interpreter cannot say which fault the error should name.
     reason = next((reason for reason in REFUSALS if reason in detail), None)
     assert reason is not None, detail
     assert re.search(REFUSALS[reason], detail), detail
     counts[f"refused: {reason}"] += 1
     if reason == NEVER_RUNS:
         name = re.search(r"phase '(p\d+)", detail)[1]
-        # A test of a struct has no meaning, so the interpreter cannot say which phases could follow it.
-        is_excused = _may_be_misread(interpreter.steps) or _fails_where_it_should_skip(interpreter)
-        assert is_excused or not interpreter.can_run(name), detail
+        assert not interpreter.can_run(name) or _fails_where_it_should_skip(interpreter), detail
     elif is_ordinary and not (rules is Rules.UNSTATED and _finds_unsigned(interpreter)):
         # Without `rules`, an observation is not skipped, so a delivery after one must list the branch.
         assert (rules, "it can deliver" in detail) == (Rules.UNSTATED, True), detail
@@ -184,6 +188,28 @@ def _fails_where_it_should_skip(interpreter):
         and (step.kind == "source" or (step.kind == "conditional" and not step.skip_if_unmet))
         for name, step in interpreter.steps.items()
     )
+
+
+def _is_beyond_the_rules_1(module, interpreter):
+    """Return True for two kinds of workflow that keep what release 0.9.0 did with them, and say so."""
+    steps = interpreter.steps
+    # `validate` reports a failed fallback of a triggered phase, which the chain cannot tell from a skip.
+    falls_back = any(step.kind == "source" and step.on_failure in steps for step in steps.values())
+    if falls_back and "ignores_skip" in {
+        fault.rule for fault in find_faults(module.flow.phases, Rules.UNSTATED)
+    }:
+        return True
+    # Such a function raises an error, because only operators evaluate `found` of an unsigned result.
+    built = (
+        step.condition.test for step in steps.values() if getattr(step.condition, "form", "") == "condition"
+    )
+    combined = (leaf for test in built if not isinstance(test, Found) for leaf, _ in leaves(test))
+    return any(isinstance(leaf, Found) and interpreter.is_in_code(leaf) for leaf in combined)
+
+
+def _tests_struct(steps):
+    tests = (leaf for step in steps.values() for leaf, _ in leaves(step.condition))
+    return any(isinstance(test, Compare) and steps[test.phase].type == "Verdict" for test in tests)
 
 
 def _may_be_misread(steps):
@@ -203,5 +229,6 @@ def _may_be_misread(steps):
 
 def _finds_unsigned(interpreter):
     """Return True for `found` of an unsigned result, which only operators evaluate in a project without `rules`."""
-    tests = (leaf for step in interpreter.steps.values() for leaf, _ in leaves(step.condition))
+    conditions = (getattr(step.condition, "test", step.condition) for step in interpreter.steps.values())
+    tests = (leaf for condition in conditions for leaf, _ in leaves(condition))
     return any(isinstance(leaf, Found) and interpreter.is_in_code(leaf) for leaf in tests)

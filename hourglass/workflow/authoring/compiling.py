@@ -6,7 +6,11 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When, call_when_function
-from hourglass.workflow.authoring.comparisons import has_new_comparison, read_condition
+from hourglass.workflow.authoring.comparisons import (
+    find_misread_comparisons,
+    has_new_comparison,
+    read_condition,
+)
 from hourglass.workflow.authoring.earlier_events import check_foreseen_events
 from hourglass.workflow.authoring.function_values import run_function
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
@@ -76,6 +80,11 @@ def compile_workflow(
     validate(definition)
     _check_values_per_second(definition)
     for phase, compiled_phase in zip(phases, compiled, strict=True):
+        # Later phases inherit a misread test, and their errors would hide this cause.
+        for text in (
+            find_misread_comparisons(phase, phase._stated.written, phases) if rules >= Rules.CHECKED else ()
+        ):
+            raise DefinitionError(f"phase {phase.name!r}: {text}")
         if compiled_phase.trigger_condition:
             _check_condition(
                 phase, decode(compiled_phase.trigger_condition, compiled_phase.dependencies), definition
