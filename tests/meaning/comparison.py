@@ -21,6 +21,7 @@ NEVER_RUNS = "could never run"
 REFUSALS = {
     NEVER_RUNS: "Correct the condition or `after`",
     "cannot be skipped with": "run_if_skipped=True|call_returns_true",
+    "would be skipped without it": "run_if_skipped=True",
     "would be skipped in the wrong cases": "run_if_skipped=True",
     "it can deliver its result even if": "`after`|later `immediate` phase",
     "the chain cannot tell whether": "Remove that option",
@@ -46,6 +47,8 @@ REFUSALS = {
     "which only operators can check": "remove `triggered_by",
 }
 """The reasons for which a workflow with unusual options may be refused, each with a pattern for its remedy."""
+ERRORS_OF_THE_RULES_1 = "NonEmptyResult.* is not a condition|bytes, but at most|write `rules: 2`, and build"
+"""The errors that a waiting function raises in release 0.9.0, and still does in a project without `rules`."""
 SIGN_TESTS = ((0, "<"), (0, ">="))
 counts = Counter()
 
@@ -93,13 +96,22 @@ async def _compare(machine, source, interpreter, rules, random, paths, execution
     if rules is Rules.UNSTATED and _may_be_misread(steps):
         assert "misread_comparison" in {fault.rule for fault in find_faults(module.flow.phases, rules)}
         return
-    if rules is Rules.UNSTATED and _is_beyond_the_rules_1(module, interpreter):
+    if rules is Rules.UNSTATED and _has_reported_fallback(module, steps):
         return
     _check_waiting(module, definition, interpreter)
     workflow_id = await register(machine, definition)
     for scenario in _choose_scenarios(interpreter, random, paths is None, executions):
         execution = Execution(machine, module, steps, scenario)
-        await execution.run(workflow_id)
+        try:
+            await execution.run(workflow_id)
+        except (AssertionError, DefinitionError) as error:
+            if (
+                rules is Rules.UNSTATED
+                and _has_function(steps)
+                and re.search(ERRORS_OF_THE_RULES_1, str(error))
+            ):
+                return
+            raise
         ends, started = interpreter.run(scenario)
         counts["executions"] += 1
         if STOPPED in ends.values():
@@ -190,21 +202,16 @@ def _fails_where_it_should_skip(interpreter):
     )
 
 
-def _is_beyond_the_rules_1(module, interpreter):
-    """Return True for two kinds of workflow that keep what release 0.9.0 did with them, and say so."""
-    steps = interpreter.steps
-    # `validate` reports a failed fallback of a triggered phase, which the chain cannot tell from a skip.
+def _has_reported_fallback(module, steps):
+    """Return True if `validate` reports a triggered phase whose failed fallback the chain cannot tell from a skip."""
     falls_back = any(step.kind == "source" and step.on_failure in steps for step in steps.values())
-    if falls_back and "ignores_skip" in {
+    return falls_back and "ignores_skip" in {
         fault.rule for fault in find_faults(module.flow.phases, Rules.UNSTATED)
-    }:
-        return True
-    # Such a function raises an error, because only operators evaluate `found` of an unsigned result.
-    built = (
-        step.condition.test for step in steps.values() if getattr(step.condition, "form", "") == "condition"
-    )
-    combined = (leaf for test in built if not isinstance(test, Found) for leaf, _ in leaves(test))
-    return any(isinstance(leaf, Found) and interpreter.is_in_code(leaf) for leaf in combined)
+    }
+
+
+def _has_function(steps):
+    return any(getattr(step.condition, "form", "") == "condition" for step in steps.values())
 
 
 def _tests_struct(steps):

@@ -413,6 +413,57 @@ async def test_a_wait_for_an_event_that_the_compiler_did_not_know_of_raises_an_e
         await run_when_function(module.a.when, module.a, module.flow.phases, context, Rules.CHECKED)
 
 
+@pytest.mark.parametrize("use", ["1 if n else 0", "n and True", "not n", "[phase for phase in [n] if phase]"])
+def test_a_bool_phase_has_no_truth_value_in_an_authors_code(use):
+    module = load("m = join([])", "bool")
+    with pytest.raises(TypeError, match=r"`when\(n\)`"):
+        eval(use, vars(module))
+    assert eval("[m] if m else []", vars(module)) == [module.m]
+    with following(Rules.UNSTATED):
+        eval(use, vars(module))
+
+
+@on_virtual_time
+async def test_a_function_may_join_a_bool_and_a_wait():
+    flow = load("act = when(lambda ctx: all_of(ctx.result(n) == 5, at_time(5)), timeout=60)").flow
+    await check_paths(flow, {5: "act", 6: ""})
+
+
+def test_a_branch_waits_for_what_its_handler_reads_through_a_helper():
+    helpers = "@flow.when(at_time(5), timeout=60)\nasync def pay(ctx: Context) -> int: return doubled(ctx)\n"
+    assert load("m = join([])", "int", helpers).flow.compile().phases[1].dependencies == (0,)
+
+
+def test_a_phase_that_only_converts_a_value_is_not_needed():
+    helpers = "@flow.when(n > 10, decimals=2)\nasync def price(ctx: Context) -> Decimal: ...\n"
+    flow = load("act = when(lambda ctx: price.to_decimal(ctx.result(n)) < 1)", "int", helpers).flow
+    assert flow.compile().phases[2].dependencies == (0,)
+
+
+@pytest.mark.parametrize(
+    ("phases", "remedy"),
+    [
+        (
+            (
+                "first = when(n > 10); act = conditional(after=[first, n], when=value_below(10), timeout=60, "
+                "run_if_skipped=True)"
+            ),
+            "as an int256 from 'n'",
+        ),
+        (
+            (
+                "high = when(n > 10); spare = coordination(after=[high], reduce=majority, timeout=60); "
+                "first = coordination(after=[high], reduce=majority, timeout=60, run_if_skipped=True, on_failure=spare)"
+            ),
+            "'spare' would be skipped without it",
+        ),
+    ],
+)
+def test_a_value_that_would_come_from_the_wrong_phase_does_not_load(phases, remedy):
+    with pytest.raises(DefinitionError, match=remedy):
+        load(phases, "Uint256").flow.compile()
+
+
 def test_a_join_after_found_of_a_list_and_its_opposite_does_not_load():
     phases = "chase = when(found(late)); close = when(lambda ctx: not ctx.result(late)); last = join([chase, close])"
     with pytest.raises(DefinitionError, match="test 'late' in code"):

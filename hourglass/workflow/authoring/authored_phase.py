@@ -14,7 +14,7 @@ from typing import Any, Protocol, TypedDict, TypeVar, overload
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
-from hourglass.workflow.authoring.triggers import compare_phase
+from hourglass.workflow.authoring.triggers import are_bools_conditions, compare_phase
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHECK_INTERVAL_S,
     MIN_CHECK_INTERVAL_S,
@@ -25,9 +25,11 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TriggerError,
     leaves_of,
 )
+from hourglass.workflow.conditions.truth_values import is_tested_by_author
 from hourglass.workflow.definition import Consumer, TriggerMode
 from hourglass.workflow.encoding.calls import Contract
-from hourglass.workflow.encoding.value_codecs import ValueType
+from hourglass.workflow.encoding.slips import reject_slip
+from hourglass.workflow.encoding.value_codecs import BOOL, ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
 from hourglass.workflow.handler.permissions import Permissions
 from hourglass.workflow.identifiers import Address, BasisPoints
@@ -192,6 +194,13 @@ class Phase(PhaseReference[T]):
 
     def __bool__(self) -> bool:
         self._record_use_as_value(is_constant=True)
+        # Code may test whether it has another phase at all, but a `bool` phase is itself a condition.
+        if self.result_type == BOOL and _phases_as_values.get() is None and is_tested_by_author():
+            reject_slip(
+                f"phase {self.name!r} is not a bool, and would always count as true: make a branch with "
+                f"`when({self.name})`, join conditions with all_of and any_of, or test `ctx.result({self.name})`. To "
+                "test for a missing phase, write `is not None`"
+            )
         return True
 
     def _is_placeholder(self, result: bytes) -> bool:
@@ -295,12 +304,13 @@ async def call_when_function(function: When, context: Context, is_strict: bool) 
     Without `is_strict`, a phase may be tested itself on the way to a condition, as in release 0.9.0.
     """
     uses = list[tuple[str, bool]]()
-    recording = _phases_as_values.set(uses)
+    recording, accepting = _phases_as_values.set(uses), are_bools_conditions.set(is_strict)
     try:
         given: object = function(context)
         given = await given if inspect.isawaitable(given) else given
     finally:
         _phases_as_values.reset(recording)
+        are_bools_conditions.reset(accepting)
     for name, is_constant in uses:
         if isinstance(given, bool):
             raise TriggerError(

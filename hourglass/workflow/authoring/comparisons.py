@@ -106,7 +106,7 @@ def find_misread_comparisons(phase: Phase[Any], condition: Condition, phases: Ph
     if phase.watch is not None or phase.trigger_mode is TriggerMode.SOURCE:
         return
     listed = [other for name in phase._stated.after for other in resolve_phases([name], phases)]
-    for watched in listed[:1] if compares_watched_value(condition) else ():
+    for watched in _list_watched(listed) if compares_watched_value(condition) else ():
         if number_range(watched.result_type) is None or is_uint256(watched):
             remedy = (
                 f"compare the phase itself, as in `{watched.name} > 5`"
@@ -119,6 +119,14 @@ def find_misread_comparisons(phase: Phase[Any], condition: Condition, phases: Ph
             )
         elif watched.decimals:
             yield _describe_raw_comparison(watched)
+
+
+def _list_watched(listed: Phases) -> Iterator[Phase[Any]]:
+    """Yield the phases whose result may be the watched value, which is that of the first one that has a result."""
+    for other in listed:
+        yield other
+        if other.settings.on_failure == "fail" and other._branch is None and not other.skip_if_unmet:
+            return
 
 
 def _describe_raw_comparison(compared: Phase[Any]) -> str:

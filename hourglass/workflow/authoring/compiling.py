@@ -171,7 +171,9 @@ async def run_when_function(
     if isinstance(function, NonEmptyResult) or not _is_upgraded(phases, rules):
         given = await call_when_function(function, context, is_strict=False)
         if isinstance(given, Condition) and has_new_comparison(given):
-            raise TriggerError("only an int or a Decimal can be compared in this release: build it again.")
+            raise TriggerError(
+                "only an int or a Decimal can be compared here: write `rules: 2`, and build the release again."
+            )
         return given
     stated = await run_function(function, phase, phases, context, rules)
     if rules >= Rules.CHECKED:

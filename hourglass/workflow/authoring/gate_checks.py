@@ -76,6 +76,10 @@ def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
         if any(fallback.name in arms for fallback in with_fallbacks(phase, phases)[1:]):
             text = "an `otherwise` or its branch cannot be a fallback: use another phase."
             yield Fault(phase, "alternative_as_fallback", f"phase {phase.name!r}: {text}")
+        for fallback in with_fallbacks(phase, phases)[1:] if phase.settings.run_if_skipped else ():
+            if fallback._gate is not None:
+                text = f"its fallback {fallback.name!r} would be skipped without it: add `run_if_skipped=True` there."
+                yield Fault(phase, "ignores_skip", f"phase {phase.name!r}: {text}")
         yield from _find_unmet_requirements(phase, requirements, rules)
         yield from find_function_faults(phase, requirements)
         yield from _find_undecided_arms(phase, requirements)

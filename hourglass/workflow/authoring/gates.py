@@ -4,6 +4,7 @@ The state machine starts the dependents of a skipped phase, so each phase must t
 condition is compared with the formula that it stands for before it is used.
 """
 
+import inspect
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -14,7 +15,7 @@ from hourglass.workflow.authoring import published_gates
 from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
 from hourglass.workflow.authoring.comparisons import has_new_comparison, read_condition
 from hourglass.workflow.authoring.decisions import build_decision, returned_true
-from hourglass.workflow.authoring.named_phases import results_used_by, split_named_phases
+from hourglass.workflow.authoring.named_phases import READING_METHODS, results_used_by, split_named_phases
 from hourglass.workflow.authoring.phase_lists import Phases, list_names, resolve_phases, with_dependencies
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import (
@@ -58,7 +59,7 @@ def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[An
     if not is_guarded and not is_rewritten:
         return [stated]
     if rules is not Rules.UNSTATED:
-        return _place(stated, earlier, is_guarded)
+        return _place(_with_helpers_reads(stated, earlier) if is_guarded else stated, earlier, is_guarded)
     kept = None
     if not any(other._is_corrected for other in (*earlier, stated)) and not is_new:
         with suppress(DefinitionError):
@@ -97,6 +98,16 @@ def _with_stated_needs(phase: Phase[Any], earlier: Phases, is_guarded: bool, rul
         required, checked = map(list_names, named)
         stated = replace(stated, required=required, checked=checked)
     return replace(phase, _stated=stated)
+
+
+def _with_helpers_reads(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
+    """Make a phase wait for the results that its handler's helpers read by name, as it does for the handler's own."""
+    if not can_be_skipped(phase):
+        return phase
+    reach = Reach.of(inspect.unwrap(phase.handler))
+    read = [use.value for use in reach.uses if use.method in READING_METHODS and isinstance(use.value, Phase)]
+    named, _ = results_used_by(phase, earlier)
+    return with_dependencies(phase, [other for other in earlier if other in read and other not in named])
 
 
 def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:

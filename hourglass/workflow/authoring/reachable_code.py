@@ -40,6 +40,8 @@ INPUTS = ("payload", "payload_as", "event", "chain", "http", "execution_id", "at
 """The attributes of a context, other than results, that a function can decide by."""
 EVENT_SOURCES = ("contract", "getattr")
 """The functions with which code can get an event that it does not name."""
+CONSTANTS = ("to_decimal", "decimals")
+"""The attributes of a phase that code can use without its result."""
 HELD = "(held)"
 """The `method` of a value from a collection or a default argument, whose use the bytecode does not show."""
 
@@ -78,7 +80,7 @@ class Reach:
     def split_phases(self, phases: Sequence[Phase[Any]]) -> tuple[list[Phase[Any]], list[Phase[Any]]]:
         """Return the phases that the code names without calling `has_result` for them, and those for which it may."""
         may_check = self.uses_name("has_result")
-        named = [use for use in self.uses if isinstance(use.value, Phase)]
+        named = [use for use in self.uses if isinstance(use.value, Phase) and use.attribute not in CONSTANTS]
         named += [Use(phase, HELD, None) for phase in self.list_compared(phases)]
         # In doubt the function runs, because reading a missing result raises an error, whereas a skip is silent.
         checked = {use.value for use in named if may_check and use.method != "result" and not use.attribute}
