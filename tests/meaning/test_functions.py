@@ -108,6 +108,8 @@ async def decide(function, helpers=HOLDERS):
         ("lambda ctx: ctx.result(n) and None", "returned None"),
         ("lambda ctx: (ctx.result(n) > 10,)", "returned tuple"),
         ("lambda ctx: [n > 10, n > 20]", "a list of conditions"),
+        ("lambda ctx: all_of(n == eth.price, n > 1)", "Python has evaluated"),
+        ("lambda ctx: any_of(ctx.result(n) > 9, n > 100)", "if test else False"),
         ("if_safe", "tests the phase 'n' itself"),
         ("lambda ctx: SMALL if n == len(ctx.payload) else TINY", "tests the phase 'n' itself"),
         ("lambda ctx: SMALL if 5 != n else TINY", "tests the phase 'n' itself"),
@@ -424,8 +426,8 @@ def test_a_bool_phase_has_no_truth_value_in_an_authors_code(use):
 
 
 @on_virtual_time
-async def test_a_function_may_join_a_bool_and_a_wait():
-    flow = load("act = when(lambda ctx: all_of(ctx.result(n) == 5, at_time(5)), timeout=60)").flow
+async def test_a_function_may_wait_only_if_a_test_holds():
+    flow = load("act = when(lambda ctx: at_time(5) if ctx.result(n) == 5 else False, timeout=60)").flow
     await check_paths(flow, {5: "act", 6: ""})
 
 

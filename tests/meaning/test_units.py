@@ -88,6 +88,7 @@ async def judge(expression, folder):
 
 async def test_validate_reports_each_comparison_that_mixes_units(tmp_path):
     spellings = [text for low, high in MIXED for text in (f"{low} < {high}", f"{high} > {low}")]
+    spellings += [f"ctx.result(a) in {{{high}}}" for high in HIGH]
     assert [text for text in spellings if not (await judge(text, tmp_path))[1]] == []
 
 

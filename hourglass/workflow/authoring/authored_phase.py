@@ -14,7 +14,7 @@ from typing import Any, Protocol, TypedDict, TypeVar, overload
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
-from hourglass.workflow.authoring.triggers import are_bools_conditions, compare_phase
+from hourglass.workflow.authoring.triggers import compare_phase
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHECK_INTERVAL_S,
     MIN_CHECK_INTERVAL_S,
@@ -304,13 +304,12 @@ async def call_when_function(function: When, context: Context, is_strict: bool) 
     Without `is_strict`, a phase may be tested itself on the way to a condition, as in release 0.9.0.
     """
     uses = list[tuple[str, bool]]()
-    recording, accepting = _phases_as_values.set(uses), are_bools_conditions.set(is_strict)
+    recording = _phases_as_values.set(uses)
     try:
         given: object = function(context)
         given = await given if inspect.isawaitable(given) else given
     finally:
         _phases_as_values.reset(recording)
-        are_bools_conditions.reset(accepting)
     for name, is_constant in uses:
         if isinstance(given, bool):
             raise TriggerError(

@@ -13,7 +13,6 @@ import inspect
 import math
 import re
 from collections.abc import Callable
-from contextvars import ContextVar
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from decimal import Decimal
@@ -65,9 +64,6 @@ from hourglass.workflow.streams.decimals import scale, unscale
 INTEGER_ABI = re.compile(r"(?P<unsigned>u?)int(?P<bits>[0-9]+)")
 TopicFilter = Contract | Address | bytes | str | int | None
 """A filter for one indexed event parameter: a value of its type, the 32 bytes of its topic, or None for any value."""
-
-are_bools_conditions = ContextVar("are_bools_conditions", default=False)
-"""True within a condition's function, where a bool can come from a result. At load, it can only be a slip."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -577,13 +573,12 @@ def to_condition(given: Condition | PhaseReference[bool] | bool) -> Condition:
         return _copy_as(ResultCompare, given)
     if isinstance(given, Condition):
         return given
-    if isinstance(given, bool) and are_bools_conditions.get():
-        return Always() if given else Not(Always())
     if isinstance(given, bool):
         raise TriggerError(
             f"the condition is {given}, because Python has evaluated `==`, `!=` or `not`: write result_equals(phase, "
             "value), result_differs(phase, value) or not_(phase). For any other test, pass `when` a function that "
-            "returns a bool, and no `timeout`, as in `when(lambda ctx: ctx.result(phase) == …)`."
+            "returns a bool, and no `timeout`, as in `when(lambda ctx: ctx.result(phase) == …)`. To wait only if such "
+            "a test holds, return `at_time(…) if test else False`."
         )
     returned = getattr(given, "result_type", None)
     if not isinstance(returned, ValueType):

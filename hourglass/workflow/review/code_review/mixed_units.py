@@ -227,6 +227,10 @@ def _is_power_of_ten(value: float | Decimal) -> bool:
 def _list_operands(node: ast.expr) -> list[ast.expr]:
     """Return the operands of an expression that needs them all in one unit."""
     match node:
+        case ast.Compare(
+            left, [ast.In() | ast.NotIn()], [ast.Set(members) | ast.Tuple(members) | ast.List(members)]
+        ):
+            return [left, *members[:1]]
         case ast.Compare(left, _, others):
             return [left, *others]
         case ast.BinOp(left, ast.Add() | ast.Sub(), right):
