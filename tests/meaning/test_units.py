@@ -190,6 +190,19 @@ def test_a_condition_on_the_integer_behind_a_decimal_does_not_load(phase):
         load(f"act = {phase}", "int", helpers).flow.compile()
 
 
+@pytest.mark.parametrize(("bound", "is_reported"), [("FLOOR", True), ("97", False), ("Decimal(97)", False)])
+def test_validate_reports_a_fraction_beside_a_result_that_was_passed_on_as_an_int(
+    bound, is_reported, tmp_path
+):
+    later = (
+        "@flow.immediate(after=[a], timeout=60)\nasync def copy(ctx: Context) -> int: return ctx.result(a)\n"
+        f"@flow.when(lambda ctx: ctx.result(copy) < {bound})\nasync def act(ctx: Context) -> int: ...\n"
+    )
+    (file := tmp_path / "workflow.py").write_text(SOURCE.format("True") + later)
+    with following(Rules.CHECKED):
+        assert ("units" in list_findings(runpy.run_path(str(file))["flow"])) == is_reported
+
+
 def test_a_phase_is_compared_with_a_result_of_the_same_decimals():
     with following(Rules.CHECKED):
         module = load("m = join([])", "int", SOURCE[SOURCE.index("class Terms") :].format("True"))

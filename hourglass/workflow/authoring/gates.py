@@ -182,7 +182,7 @@ def _spell(
         raise DefinitionError(
             f"phase {phase.name!r}: the chain cannot tell whether a phase before it was skipped, or has failed with "
             '`on_failure="continue"`. Remove that option from the phase and its fallbacks, or add '
-            "`run_if_skipped=True` here."
+            "`run_if_skipped=True` here. If no phase has that option, give each fallback the `after` of its phase."
         )
     return condition
 

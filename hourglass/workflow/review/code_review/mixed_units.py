@@ -7,9 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from decimal import Decimal, InvalidOperation
 from itertools import combinations
+from math import isfinite
 from operator import add, mul, sub, truediv
 from types import FunctionType
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from hourglass.workflow.authoring.named_phases import list_variables
 from hourglass.workflow.authoring.reachable_code import Reach, read_attribute
@@ -66,7 +67,11 @@ def review_units(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
         for node in ast.walk(tree):
             if not isinstance(node, ast.expr) or sources.is_suppressed(file, node, MIXED_UNITS):
                 continue
-            if (is_certain := node in scaled_again or units.mixes(node)) or units.has_tiny_bound(node):
+            if (
+                (is_certain := node in scaled_again or units.mixes(node))
+                or units.has_tiny_bound(node)
+                or units.has_fractional_bound(node)
+            ):
                 is_error = is_certain and workflow._rules >= Rules.CHECKED
                 yield CodeFinding(file, node.lineno, ast.unparse(node), MIXED_UNITS, None, is_error)
 
@@ -117,6 +122,14 @@ class _Units:
         scales = [self._decimals_of_result(operand) for operand in operands]
         bounds = [bound for bound in map(self._value_of, operands) if type(bound) is int and bound]
         return any(10 * abs(bound) < 10**scale for scale in scales if scale for bound in bounds)
+
+    def has_fractional_bound(self, node: ast.expr) -> bool:
+        """Return True if a result without `decimals`, which may pass on a scaled one, is compared with a fraction."""
+        operands = _list_operands(node) if isinstance(node, ast.Compare) else []
+        phases = filter(None, map(self._phase_of_result, operands))
+        bounds = [bound for bound in map(self._value_of, operands) if isinstance(bound, Decimal | float)]
+        is_fractional = any(isfinite(bound) and bound != int(bound) for bound in bounds)
+        return is_fractional and any(phase.decimals is None for phase in phases)
 
     def unit_of(self, node: ast.expr) -> Unit | None:
         if decimals := self._decimals_of_result(node):
@@ -188,10 +201,14 @@ class _Units:
         return None if _is_power_of_ten(value) else Unit(unit.decimals, is_fraction)
 
     def _decimals_of_result(self, node: ast.expr) -> int | None:
+        phase = self._phase_of_result(node)
+        return None if phase is None else phase.decimals
+
+    def _phase_of_result(self, node: ast.expr) -> PhaseReference[Any] | None:
         match node:
             case ast.Call(ast.Attribute(attr="result"), [named]):
                 phase = self._value_of(named)
-                return phase.decimals if isinstance(phase, PhaseReference) else None
+                return phase if isinstance(phase, PhaseReference) else None
             case _:
                 return None
 
