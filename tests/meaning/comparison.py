@@ -187,7 +187,9 @@ def _check_refusal(detail, interpreter, rules, is_ordinary):
     counts[f"refused: {reason}"] += 1
     if reason == NEVER_RUNS:
         name = re.search(r"phase '(p\d+)", detail)[1]
-        assert not interpreter.can_run(name) or _fails_where_it_should_skip(interpreter), detail
+        # A phase that never runs is an alternative to every other, so the phases after it prove nothing.
+        can_run = all(map(interpreter.can_run, interpreter.in_order([name])))
+        assert not can_run or _fails_where_it_should_skip(interpreter), detail
     elif is_ordinary and not (rules is Rules.UNSTATED and _finds_unsigned(interpreter)):
         # Without `rules`, an observation is not skipped, so a delivery after one must list the branch.
         assert (rules, "it can deliver" in detail) == (Rules.UNSTATED, True), detail
