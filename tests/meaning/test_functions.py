@@ -121,6 +121,13 @@ async def test_a_value_that_cannot_decide_raises_an_error(function, cause):
         await decide(function)
 
 
+async def test_a_time_that_lacks_at_time_does_not_count_as_true():
+    module = load("act = when(lambda ctx: ctx.result(n), timeout='1d')")
+    test = module.flow.phases[1]
+    with pytest.raises((DefinitionError, HandlerError), match="`at_time"):
+        await test.handler(context_for(test, results={module.n: 1_800_000_000}))
+
+
 async def test_a_phase_of_another_workflow_is_not_read_by_its_index():
     with pytest.raises(DefinitionError, match="a phase of workflow 'other'"):
         await decide("lambda ctx: all_of(n > 0, price < 97)", UPSTREAM)

@@ -18,7 +18,7 @@ from hourglass.workflow.rules import Rules
 
 VERSION_0_9 = next(commit for commit in RELEASES if commit.startswith("e86bcb3c"))
 PROGRAM = """
-import dataclasses, decimal, json, pathlib, sys
+import dataclasses, decimal, json, pathlib, sys, types
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import DefinitionError
 
@@ -27,6 +27,7 @@ hashes = []
 for source in json.loads(pathlib.Path(sys.argv[1]).read_text()):
     names = {name: getattr(hourglass, name) for name in hourglass.__all__} | {"__name__": "generated"}
     names.update(Decimal=decimal.Decimal, Verdict=Verdict, OPERATOR_SET=int(sys.argv[2]))
+    names["SimpleNamespace"] = types.SimpleNamespace
     names["first"] = hourglass.reducer("first")(lambda results: 1)
     try:
         exec(source, names)

@@ -631,8 +631,8 @@ MUTANTS = (
         "watch: operators sign an action that they did not compute",
         "stake below the threshold gets any listed call made",
         "hourglass/workflow/streams/phase_tolerance.py",
-        "    if not compares_own_observation(phase):",
-        "    if sends_calls(phase) or not compares_own_observation(phase):",
+        "    if not compares_own_observation(phase) or",
+        "    if sends_calls(phase) or not compares_own_observation(phase) or",
         test=f"{WATCHES}::test_byzantine_stake_below_the_threshold_gets_no_other_action_signed",
     ),
     Mutant(

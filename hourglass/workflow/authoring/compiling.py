@@ -12,7 +12,7 @@ from hourglass.workflow.authoring.comparisons import (
     read_condition,
 )
 from hourglass.workflow.authoring.earlier_events import check_foreseen_events
-from hourglass.workflow.authoring.function_values import run_function
+from hourglass.workflow.authoring.function_values import interpret_value, is_stray_number
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
@@ -175,7 +175,10 @@ async def run_when_function(
                 "only an int or a Decimal can be compared here: write `rules: 2`, and build the release again."
             )
         return given
-    stated = await run_function(function, phase, phases, context, rules)
+    given = await call_when_function(function, context, is_strict=rules >= Rules.CHECKED)
+    if is_stray_number(given, phase):
+        return given  # The caller refuses it as an invalid condition.
+    stated = interpret_value(given, phase, phases, context, rules)
     if rules >= Rules.CHECKED:
         check_foreseen_events(stated, phase, phases)
     condition = read_condition(stated, phase, phase._branch is not None, phases)

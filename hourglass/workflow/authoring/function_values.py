@@ -6,6 +6,7 @@ guess raises an error and never decides a branch.
 
 from typing import Any
 
+from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
 from hourglass.workflow.authoring.authored_phase import Phase, When, call_when_function
 from hourglass.workflow.authoring.comparisons import find_misread_comparisons
 from hourglass.workflow.authoring.phase_lists import Phases
@@ -21,7 +22,10 @@ from hourglass.workflow.conditions.trigger_conditions import (
 )
 from hourglass.workflow.encoding.value_codecs import type_name
 from hourglass.workflow.handler.context import Context
+from hourglass.workflow.phase_arguments import parse_seconds
 from hourglass.workflow.rules import Rules
+
+DEFAULT_TIMEOUT_S = parse_seconds(ACTION_TIMEOUT, "a branch", "its timeout")
 
 
 async def run_function(
@@ -29,6 +33,13 @@ async def run_function(
 ) -> Condition:
     """Return the function's condition, before any rewriting. Raises TriggerError, or the function's own exception."""
     given = await call_when_function(function, context, is_strict=rules >= Rules.CHECKED)
+    return interpret_value(given, phase, phases, context, rules)
+
+
+def interpret_value(
+    given: object, phase: Phase[Any], phases: Phases, context: Context, rules: Rules
+) -> Condition:
+    """Return the condition that a function's value stands for. Raises TriggerError."""
     if isinstance(given, NonEmptyResult):
         _check_test(given, phases, context)
         return given(context)
@@ -36,6 +47,11 @@ async def run_function(
         raise TriggerError(
             "the condition's function returned a list of conditions, which is true whatever they say: join them with "
             "`all_of(*…)` or `any_of(*…)`."
+        )
+    if is_stray_number(given, phase):
+        raise TriggerError(
+            f"{given} is not a condition, and the phase would not wait for it: return a comparison, or `at_time(…)` "
+            "for a time."
         )
     if isinstance(given, int | list | dict | set) or type(given) is str:
         return Always() if given else NEVER
@@ -50,6 +66,12 @@ async def run_function(
     for text in find_misread_comparisons(phase, condition, phases) if rules >= Rules.CHECKED else ():
         raise TriggerError(text)
     return condition
+
+
+def is_stray_number(given: object, phase: Phase[Any]) -> bool:
+    """Return True for a number that may be meant as a time, because the phase is no branch or has a long timeout."""
+    is_count = phase.skip_if_unmet and phase.settings.timeout_s <= DEFAULT_TIMEOUT_S
+    return isinstance(given, int) and not isinstance(given, bool) and not is_count
 
 
 def describe_foreign_test(workflow: str) -> str:
