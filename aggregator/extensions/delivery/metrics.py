@@ -15,12 +15,16 @@ from aggregator.extensions.delivery.jobs.tracked_feed import STATES, TrackedFeed
 from aggregator.leader_rotation import WorkState
 from aggregator.metrics import COUNTER, GAUGE, define_metric
 from aggregator.streams.latest import MAX_STREAMS
+from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.costs.gas_deposits import forecast_gas_deposit, spent_today_wei
 from hourglass.monitoring.metrics import bounded_label
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.runway import SpendingRate, measure_spending
 from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
+
+TAKEOVER_S = 60
+"""The time for which a feed stays served after a backup's update. A moving price makes the next one due at once."""
 
 DELIVERIES = define_metric(
     "deliveries",
@@ -213,7 +217,8 @@ def _gas_deposit_families(works: Sequence[StreamFeedWork], forecasts: DepositFor
                 continue
             creator = bounded_label(str(tracked.value.creator), creators, MAX_CREATOR_LABELS)
             labels = str(work.chain.chain_id), creator
-            unpaid[labels] += tracked.is_unpaid and not tracked.is_served_by_others
+            is_served = tracked.is_served_by_others or loop_time() < tracked.served_at + TAKEOVER_S
+            unpaid[labels] += tracked.is_unpaid and not is_served
             if (account := tracked.offer.account) is None:
                 continue
             low[labels] += tracked.is_reserve_low and tracked.value.creator not in work.creators

@@ -30,7 +30,8 @@ def load_released(name: str) -> Contract:
 
 async def launch_with(code: Path, project: Project) -> None:
     """Deploy and publish with the commands of an unpacked release."""
-    project.edit("hourglass.yaml", f"rules: {LATEST_RULES:d}", "")
+    settings = project.folder / "hourglass.yaml"
+    settings.write_text(settings.read_text().replace(f"rules: {LATEST_RULES:d}", ""))
     for words in (("deploy", "contracts"), ("release", "publish", "--yes")):
         await asyncio.to_thread(
             subprocess.run,

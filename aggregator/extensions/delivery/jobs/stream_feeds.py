@@ -224,6 +224,8 @@ class StreamFeedWork(Work[TrackedFeed]):
             # A gas spike or an empty deposit may end long before the next tick.
             if tracked.value.sends_calls and tracked.sendable_keys():
                 tracked.is_due, tracked.progress.since = True, self.now + FEED_REFRESH_INTERVAL_S
+        if tracked.is_served_by_others:
+            tracked.served_at = self.now
         is_stuck = tracked.is_unpaid and not tracked.is_served_by_others
         tracked.unpaid_since = min(tracked.unpaid_since, self.now) if is_stuck else float("inf")
 

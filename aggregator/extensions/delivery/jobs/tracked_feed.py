@@ -87,6 +87,8 @@ class TrackedFeed:
     """False if this node's balance or limits could not advance the gas of a halt during a gas spike."""
     declined: Decline | None = None
     """The outcome of the last complete attempt, if this node declined the update."""
+    served_at: float = float("-inf")
+    """The time at which this node last saw another relayer send an update that it had declined."""
     is_served_by_others: bool = False
     """True if another relayer sent the update that this node declined in its previous attempt."""
     unpaid_since: float = float("inf")
