@@ -14,6 +14,7 @@ from support.released_code import RELEASES, run_released, unpack_release
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.gate_checks import find_faults
 from hourglass.workflow.rules import Rules
 
 VERSION_0_9 = next(commit for commit in RELEASES if commit.startswith("e86bcb3c"))
@@ -48,6 +49,15 @@ def compile_today(source, rules):
         return definition_hash(definition).hex(), module.flow._is_corrected
 
 
+def had_lost_join(source):
+    """Return True if release 0.9.0 skipped a phase wrongly, which could now deliver after a skipped observation."""
+    with following(Rules.AS_PUBLISHED):
+        faults = list(find_faults(build(source)[0].flow.phases, Rules.UNSTATED))
+    with following(Rules.UNSTATED), pytest.raises(DefinitionError, match="it can deliver its result even if"):
+        build(source)
+    return any(fault.rule in ("never_runs", "ignores_skip") for fault in faults)
+
+
 @pytest.mark.processes
 @pytest.mark.gate
 @pytest.mark.timeout(300 + 3_600 * EFFORT)
@@ -68,4 +78,5 @@ def test_a_definition_of_0_9_0_changes_only_in_a_corrected_build(tmp_path):
         if earlier is not None:
             assert compile_today(source, Rules.AS_PUBLISHED)[0] == earlier, source
         rebuilt, is_corrected = compile_today(source, Rules.UNSTATED)
-        assert is_corrected or rebuilt == earlier, source
+        is_rightly_refused = rebuilt is None and earlier is not None and had_lost_join(source)
+        assert is_corrected or rebuilt == earlier or is_rightly_refused, source
