@@ -38,14 +38,18 @@ class MetricHistory:
     """The time and amount of each counter's recent increases."""
 
     def update(self, families: "Iterable[Family]", now: float) -> None:
-        """Replace the stored values with the current metrics, and record the increases of counters."""
+        """Replace the stored values with the current metrics, and record the increases of counters.
+
+        The first update only sets the baseline. A series that appears later has grown from zero: a counter with a
+        label such as the operator has no sample before its first event.
+        """
         before, self._values, self.now = self._values, defaultdict(dict), now
         for family in families:
             for sample in family.samples:
                 labels = frozenset(sample.labels.items())
                 self._values[sample.name][labels] = sample.value
                 if family.type == "counter":
-                    known = before.get(sample.name, {}).get(labels, sample.value)
+                    known = before.get(sample.name, {}).get(labels, 0.0 if before else sample.value)
                     self._record_increase((sample.name, labels), sample.value - known)
 
     def value(self, name: str) -> Vector:

@@ -121,3 +121,21 @@ def test_an_alert_says_why_where_that_is_known() -> None:
     ((_, annotations),) = fired(group)
     assert annotations["summary"] == "0xaa is losing messages: bus_full."
     assert annotations["reason"] == f"bus_full: {Reason.BUS_FULL.summary} → {Reason.BUS_FULL.advice}"
+
+
+@pytest.mark.parametrize(
+    ("alert", "series"),
+    [
+        ("HourglassOperatorFloods", 'hourglass_aggregator_operator_ignored_total{operator="0xbb"}'),
+        (
+            "HourglassStrangersCapped",
+            'hourglass_aggregator_transactions_total{call="executeSchedule",outcome="strangers_capped"}',
+        ),
+    ],
+)
+def test_first_event_of_a_new_series_raises_its_alert(alert: str, series: str) -> None:
+    (rule,) = (rule for rule in RULES if rule.name == alert)
+    history = MetricHistory()
+    history.update([family("refused_total", 0)], 0)
+    history.update([family("refused_total", 0), family(series, 1)], 5)
+    assert list(rule.condition.evaluate(history).values()) == [1]
