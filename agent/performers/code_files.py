@@ -14,6 +14,7 @@ from pathlib import Path
 import structlog
 
 from agent.performers.python import PythonPerformer
+from agent.performers.source_files import fingerprint_file
 from agent.sandbox.quota import Quota
 from hourglass.errors import ConfigError
 from messages.subjects import serving_metadata
@@ -108,8 +109,8 @@ class CodeFiles:
 
 
 def hash_files(files: Mapping[str, str]) -> dict[str, str]:
-    """Return the current SHA-256 of each file, or an empty string for a file that cannot be read."""
-    return {path: _hash_file(Path(path)) for path in files}
+    """Return the current fingerprint of each file, or an empty string for a file that cannot be read."""
+    return {path: fingerprint_file(Path(path)) for path in files}
 
 
 def changed_files(loaded: Mapping[str, str], now: Mapping[str, str]) -> tuple[str, ...]:
@@ -119,10 +120,3 @@ def changed_files(loaded: Mapping[str, str], now: Mapping[str, str]) -> tuple[st
 
 def _code_version(files: Mapping[str, str]) -> str:
     return sha256(repr(sorted(files.items())).encode()).hexdigest()[:8]
-
-
-def _hash_file(path: Path) -> str:
-    try:
-        return sha256(path.read_bytes()).hexdigest()
-    except OSError:
-        return ""

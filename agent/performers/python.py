@@ -32,7 +32,7 @@ from agent.performers.python_messages import (
     permitted_reason,
 )
 from agent.performers.python_process import PythonProcess, start_process
-from agent.performers.source_files import hash_sources
+from agent.performers.source_files import hash_projects, hash_sources
 from agent.sandbox.confinement import Confinement, require_confined
 from agent.sandbox.metering import metered
 from agent.sandbox.output import BYTES_PER_TOKEN, escape
@@ -459,7 +459,7 @@ class PythonPerformer:
 
     async def _spawn_worker(self) -> PythonProcess | ConfigError:
         try:
-            sources = await self._confined_sources()
+            sources = await self._find_sources()
             worker = await start_process(
                 self.specs, self.environment, self._tasks, self.confinement, self.release, self.release_rules
             )
@@ -483,14 +483,17 @@ class PythonPerformer:
         finally:
             self._starting = None
 
-    async def _confined_sources(self) -> dict[str, str] | None:
-        """Hash the source files of a sandboxed worker, so that changes can be detected.
+    async def _find_sources(self) -> dict[str, str]:
+        """Hash the files that the agent finds itself, so that changes can be detected.
 
-        The agent finds the files itself. A file list from the untrusted worker could make the agent read any path.
+        A worker without a sandbox adds the Python files that it imports. A sandboxed one is not trusted to: its file
+        list could make the agent read any path.
         """
-        if self.confinement is None:
-            return None
-        return {} if self.release is not None else await asyncio.to_thread(hash_sources, self.specs)
+        if self.release is not None:
+            return {}
+        return await asyncio.to_thread(
+            hash_projects if self.confinement is None else hash_sources, self.specs
+        )
 
     async def _read_hello(self, worker: PythonProcess) -> Hello:
         """Read the worker's description of its workflows. Raises ConfigError if it sends no valid one."""
@@ -512,9 +515,9 @@ class PythonPerformer:
             worker.failure_reason, detail if self.release is None else self._with_relative_paths(detail)
         )
 
-    def _adopt(self, hello: Hello, own_sources: dict[str, str] | None) -> None:
+    def _adopt(self, hello: Hello, own_sources: dict[str, str]) -> None:
         """Record the workflows that a new worker has loaded. Raises ConfigError if loading failed."""
-        sources = hello.sources if own_sources is None else own_sources
+        sources = hello.sources | own_sources if self.confinement is None else own_sources
         if hello.loaded is None:
             self.files_tried = self.files_tried | sources
             # The operator neither names nor configures a release's workflows, so only its author can be at fault.

@@ -1,7 +1,7 @@
 """Locates the source files of local workflows without running them."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from hashlib import sha256
 from itertools import islice
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
-from hourglass.project.stated_rules import read_rules
+from hourglass.project.stated_rules import parse_project_rules, read_rules
 from hourglass.workflow.rules import Rules
 
 MAX_WATCHED_FILES = 1_000
@@ -37,17 +37,34 @@ def rule_files(folders: Iterable[Path]) -> tuple[Path, ...]:
     return tuple(folder / PROJECT for folder in projects if read_rules(folder) is not Rules.UNSTATED)
 
 
-def hash_sources(specs: Iterable[str]) -> dict[str, str]:
-    """Return the SHA-256 of each Python file in the workflows' folders, and the rules that each project states."""
-    folders, hashes = source_folders(specs), {}
-    for project in map(project_folder, folders):
-        with suppress(ConfigError):  # The missing entry then causes a reload, which reports the error.
-            if (rules := read_rules(project)) is not Rules.UNSTATED:
-                hashes[str(project / PROJECT)] = rules.name
-    for path in islice(_python_files(folders), MAX_WATCHED_FILES):
-        with suppress(OSError):
-            hashes[str(path)] = sha256(path.read_bytes()).hexdigest()
-    return hashes
+def hash_sources(specs: Sequence[str]) -> dict[str, str]:
+    """Return the fingerprint of each Python file in the workflows' folders, and of their projects' files."""
+    python_files = islice(_python_files(source_folders(specs)), MAX_WATCHED_FILES)
+    return _fingerprint_readable(python_files) | hash_projects(specs)
+
+
+def hash_projects(specs: Iterable[str]) -> dict[str, str]:
+    """Return the fingerprint of the file of each project that the workflows belong to."""
+    return _fingerprint_readable(project_folder(folder) / PROJECT for folder in source_folders(specs))
+
+
+def _fingerprint_readable(paths: Iterable[Path]) -> dict[str, str]:
+    return {str(path): fingerprint for path in paths if (fingerprint := fingerprint_file(path))}
+
+
+def fingerprint_file(path: Path) -> str:
+    """Return a text that changes when the file's effect on the code does, or "" if the file cannot be read.
+
+    Of a project's file, only the rules affect the code. Its other settings can change while agents run.
+    """
+    try:
+        content = path.read_bytes()
+    except OSError:
+        return ""
+    if path.name == PROJECT:
+        with suppress(ConfigError):  # An invalid file causes a reload, which reports the error.
+            return parse_project_rules(content, str(path)).name
+    return sha256(content).hexdigest()
 
 
 def _python_files(folders: Iterable[Path]) -> Iterator[Path]:

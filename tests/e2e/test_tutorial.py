@@ -31,6 +31,8 @@ class Terminal:
     """A reader's shell, with Foundry, the tests' Python environment and a forked `hourglass` on its PATH."""
 
     folder: Path
+    unread: str = ""
+    """What the last background command printed after the test stopped reading."""
 
     @property
     def environment(self) -> dict[str, str]:
@@ -68,7 +70,7 @@ class Terminal:
                 yield process
             finally:
                 process.send_signal(signal.SIGINT)
-                process.communicate(timeout=TIMEOUT_S)
+                self.unread, _ = process.communicate(timeout=TIMEOUT_S)
 
     def save_files(self, page: str) -> None:
         """Save each code block of the page that starts with a file name in a comment."""
@@ -107,6 +109,7 @@ def test_the_tutorials_keeper_acts_and_is_published(tmp_path: Path) -> None:
         eventually_blocking(lambda: "acted through" in terminal.run(inspect), "the action in the status")
         assert "An idle month" in terminal.run(test)
         follow_production_guide(terminal)
+    assert "has changed" not in terminal.unread, "the network reloaded code that nobody edited"
 
 
 def test_the_chainlink_functions_port_fulfills_a_request(tmp_path: Path) -> None:

@@ -140,3 +140,24 @@ async def test_agent_without_reloading_reports_outdated_code(
                 author.answers(b"old")
                 await eventually(lambda: not files.changed)
     assert [entry["event"] for entry in logged] == [OUTDATED]
+
+
+@pytest.mark.parametrize("stated", ["", "rules: 1\n"], ids=["unstated", "stated"])
+async def test_project_file_causes_a_reload_only_when_its_rules_change(
+    author: Author, monkeypatch: pytest.MonkeyPatch, stated: str
+) -> None:
+    monkeypatch.setattr("agent.performers.code_files.RELOAD_POLL_INTERVAL_S", 0.02)
+    project, files = author.folder / "hourglass.yaml", CodeFiles(reload=True)
+    project.write_text(f"name: edited\n{stated}", "utf-8")
+    polls = record_calls(monkeypatch, code_files, "hash_files")
+    async with (
+        PythonPerformer.start((f"{author.folder}/edited.py",), {}) as performer,
+        files.watch_source_files([performer]),
+    ):
+        project.write_text(f"name: edited\n{stated}# a comment\n", "utf-8")
+        await until_more(polls, 8)
+        assert (files.reloads, files.changed) == (0, ())
+        project.write_text("name: edited\nrules: 2\n", "utf-8")
+        await eventually(lambda: files.reloads)
+        await until_more(polls, 8)
+        assert (files.reloads, files.changed) == (1, ())
