@@ -30,6 +30,8 @@ from hourglass.workflow.starting_event import (
     upstream_trust_of,
 )
 
+MALFORMED_RESULT = "has logged a result that no state machine of Hourglass could log"
+PLACEHOLDER_RESULT = "has skipped the phase, whose result is only a placeholder"
 MAX_LAG_S = 60
 MAX_UPSTREAM_DEPTH = 8
 """Maximum number of upstream executions that an authorization check traces.
@@ -143,10 +145,8 @@ class Authorization:
             if not is_phase_result_log(event.topics):
                 return None
             upstream, trust = await self._read_upstream(event), upstream_trust_of(event.topics)
-            if await self._is_placeholder(event, upstream):
-                return UnauthorizedUpstream(
-                    upstream, "has skipped the phase, whose result is only a placeholder"
-                )
+            if objection := await self._object_to_placeholder(event, upstream):
+                return UnauthorizedUpstream(upstream, objection)
             creators.append(Address(event.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]))
             is_listed = trust is not None and await lists_starters(self.chain, trust.policy)
             if trust is None:
@@ -178,13 +178,21 @@ class Authorization:
             )
         return upstream
 
-    async def _is_placeholder(self, result: StartingEvent, upstream: ExecutionView) -> bool:
-        """Return True for the result of an observation that was skipped with its branch."""
-        if SKIPPED_RESULT not in result.data or result.raw_result != SKIPPED_RESULT:
-            return False
+    async def _object_to_placeholder(self, result: StartingEvent, upstream: ExecutionView) -> str:
+        """Return the objection to the result of an observation that was skipped with its branch, or "".
+
+        Anyone can name a contract of their own as a state machine, so the log may be malformed.
+        """
+        try:
+            if SKIPPED_RESULT not in result.data or result.raw_result != SKIPPED_RESULT:
+                return ""
+        except ValueError:
+            return MALFORMED_RESULT
         machine = self.chain.for_state_machine(result.emitter)
         phases = (await fetch_execution_workflow(machine, upstream.execution_id)).definition.phases
-        return SKIPPABLE_MARKER in phases[int.from_bytes(result.topics[2])].metadata
+        if (index := int.from_bytes(result.topics[2])) >= len(phases):
+            return MALFORMED_RESULT
+        return PLACEHOLDER_RESULT if SKIPPABLE_MARKER in phases[index].metadata else ""
 
     async def _apply_policy(
         self, state_machine: Address, trust: UpstreamTrust, upstream: ExecutionView, has_starters: bool

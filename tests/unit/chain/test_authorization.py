@@ -91,6 +91,14 @@ async def test_an_upstream_execution_for_an_invented_event_is_not_authorized():
     assert await world.culprit(event) == ALICES_SCHEDULE
 
 
+def define_phases(monkeypatch, *metadata):
+    async def fetch_workflow(_chain, _execution):
+        phases = [SimpleNamespace(metadata=each) for each in metadata]
+        return SimpleNamespace(definition=SimpleNamespace(phases=phases))
+
+    monkeypatch.setattr(authorization, "fetch_execution_workflow", fetch_workflow)
+
+
 @pytest.mark.parametrize(
     ("result", "metadata", "starts"),
     [
@@ -100,13 +108,19 @@ async def test_an_upstream_execution_for_an_invented_event_is_not_authorized():
     ],
 )
 async def test_a_skipped_observation_starts_no_workflow(result, metadata, starts, monkeypatch):
-    async def fetch_workflow(_chain, _execution):
-        return SimpleNamespace(definition=SimpleNamespace(phases=[SimpleNamespace(metadata=metadata)]))
-
-    monkeypatch.setattr(authorization, "fetch_execution_workflow", fetch_workflow)
+    define_phases(monkeypatch, metadata)
     world = World()
     event = replace(world.result(ALICE, ALICE), data=encode_result_log_data(result))
     assert (await world.culprit(event) is None) == starts
+
+
+@pytest.mark.parametrize(
+    "data", [SKIPPED_RESULT, encode_result_log_data(SKIPPED_RESULT)], ids=["undecodable", "unknown phase"]
+)
+async def test_a_malformed_result_of_a_false_state_machine_is_rejected(data, monkeypatch):
+    define_phases(monkeypatch)
+    world = World()
+    assert await world.culprit(replace(world.result(ALICE, ALICE), data=data)) == ALICE
 
 
 async def test_a_cycle_of_workflows_is_traced_back_a_bounded_number_of_steps():
