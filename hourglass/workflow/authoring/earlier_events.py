@@ -14,7 +14,7 @@ from hourglass.workflow.identifiers import Address
 
 
 class AwaitedLogs(NamedTuple):
-    """What is known of the logs that end a wait. A function chooses the emitter and the filters at run time."""
+    """The emitter and topics of the logs that end a wait. Those that a function chooses at run time are left out."""
 
     emitter: Address | None = None
     topics: tuple[bytes, ...] = ()

@@ -43,12 +43,6 @@ def has_misread_function(phase: Phase[Any], phases: Phases) -> bool:
     return not reach.builds_condition or uses_operator or any(map(is_uint256, tested))
 
 
-def find_test(phase: Phase[Any]) -> When | None:
-    """Return the function that decides the phase from earlier results alone, if it has one."""
-    function = _find_function(phase)
-    return phase._stated.test or (None if function is None or Reach.of(function).may_wait else function)
-
-
 def _find_function(phase: Phase[Any]) -> When | None:
     return None if isinstance(phase.when, FixedCondition | NonEmptyResult) else phase.when
 

@@ -69,7 +69,7 @@ def interpret_value(
 
 
 def is_stray_number(given: object, phase: Phase[Any]) -> bool:
-    """Return True for a number that may be meant as a time, because the phase is no branch or has a long timeout."""
+    """Return True for a number that may be meant as a time: the phase is not a branch, or it has a long timeout."""
     is_count = phase.skip_if_unmet and phase.settings.timeout_s <= DEFAULT_TIMEOUT_S
     return isinstance(given, int) and not isinstance(given, bool) and not is_count
 

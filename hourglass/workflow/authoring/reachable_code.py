@@ -257,9 +257,8 @@ def _list_leading_values(function: FunctionType) -> Iterator[object]:
         list_variables(function),
     )
     for step in takewhile(lambda step: not _is_branching(step.opname), dis.get_instructions(function)):
-        if step.opname.startswith(
-            "LOAD_FAST"
-        ):  # From Python 3.13 on, one instruction can load two variables.
+        if step.opname.startswith("LOAD_FAST"):
+            # From Python 3.13 on, one instruction can load two variables.
             yield from map(defaults.get, step.argval if isinstance(step.argval, tuple) else [step.argval])
         elif step.opname in ("LOAD_GLOBAL", "LOAD_DEREF"):
             yield defaults.get(step.argval, variables.get(step.argval))
@@ -267,7 +266,8 @@ def _list_leading_values(function: FunctionType) -> Iterator[object]:
 
 def _list_members(owner: object, first: object) -> list[Use]:
     """Return a member of an object or a class, with the other members that its methods name."""
-    members, names = [first], set[str]()
+    members = [first]
+    names = set[str]()
     for member in members:  # the list grows
         added = sorted(code_names(member.__code__) - names) if isinstance(member, FunctionType) else []
         names.update(added)

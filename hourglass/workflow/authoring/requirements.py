@@ -111,7 +111,8 @@ class Requirements:
 
     def needs_of_function(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield the results without which the condition's function does not run."""
-        outcomes, checked = self.outcomes, self.indices(phase._stated.checked)
+        outcomes = self.outcomes
+        checked = self.indices(phase._stated.checked)
         for index in self.indices(phase._stated.required):
             others = self._excluding(index, checked)
             holds = outcomes[index].has_value | any_holds(~outcomes[other].is_skipped for other in others)

@@ -35,7 +35,8 @@ class ScaledInteger(int, metaclass=PassesAsBuiltin):
     def __new__(cls, value: int, phase: str = "", decimals: int = 0) -> "ScaledInteger":
         """Wrap the certified integer of the phase with this name."""
         scaled = super().__new__(cls, value)
-        scaled.phase, scaled.decimals = phase, decimals
+        scaled.phase = phase
+        scaled.decimals = decimals
         return scaled
 
     __hash__ = int.__hash__

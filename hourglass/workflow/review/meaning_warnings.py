@@ -57,7 +57,8 @@ def _warn_of_needless_check(phase: Phase[Any], workflow: Workflow) -> Iterator[s
     if phase._branch is None or phase.settings.run_if_skipped or not phase._stated.checked:
         return
     requirements = Requirements(workflow.phases)
-    outcomes, checked = requirements.outcomes, requirements.indices(phase._stated.checked)
+    outcomes = requirements.outcomes
+    checked = requirements.indices(phase._stated.checked)
     possible = outcomes.reaches(requirements.indices(phase.settings.after))
     for need in requirements.needs_of_listed(phase):
         if need.gate is None or need.gate not in checked or possible.implies(need.holds):

@@ -116,7 +116,8 @@ class TickOracle:
 
     def _honestly_led_ticks(self, execution_id: ExecutionId) -> list[Tick]:
         state = self.ledger.latest_block.state
-        start, ticks = state.attempt_starts[execution_id, PHASE], timetable_of(state, execution_id, PHASE)
+        start = state.attempt_starts[execution_id, PHASE]
+        ticks = timetable_of(state, execution_id, PHASE)
         # An agent rejects a request that precedes its confirmations, and a resend may come after the tick has closed.
         signable_at = self._block_time(start.block + self._quorum_confirmations(execution_id))
         if is_keyed(state.phases_of(execution_id)[PHASE]):

@@ -13,7 +13,7 @@ from types import FunctionType
 from typing import Any, NamedTuple
 
 from hourglass.workflow.authoring.named_phases import list_variables
-from hourglass.workflow.authoring.reachable_code import Reach, read_attribute
+from hourglass.workflow.authoring.reachable_code import read_attribute
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.handler.context import PhaseReference
 from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache
@@ -39,7 +39,7 @@ ARITHMETIC: dict[type, Callable[..., object]] = {ast.Add: add, ast.Sub: sub, ast
 
 
 class Unit(NamedTuple):
-    """What is known of a number: the power of ten by which it is scaled, and whether it is a Decimal or a float."""
+    """The power of ten by which a number is scaled, if known, and whether the number is a Decimal or a float."""
 
     decimals: int | None
     is_fraction: bool
@@ -56,13 +56,10 @@ UNSCALED, SOME_FRACTION = Unit(0, True), Unit(None, True)
 def review_units(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
     """Yield a finding for each such expression in the phases' code. An agent can reject only some of them."""
     sources = SourceCache(read)
-    codes = (code for phase in workflow.phases for code in (phase.handler, phase.watch, phase.when))
-    roots = map(inspect.unwrap, filter(None, codes))
     scaling = {inspect.unwrap(phase.handler) for phase in workflow.phases if phase.decimals}
-    for function in dict.fromkeys(helper for root in roots for helper in Reach.of(root).functions):
-        if (tree := sources.find_function_node(function)) is None:
-            continue
-        units, file = _Units.of(function, tree), function.__code__.co_filename
+    for function, tree in sources.list_workflow_functions(workflow):
+        units = _Units.of(function, tree)
+        file = function.__code__.co_filename
         scaled_again = units.list_scaled_returns(tree) if function in scaling else []
         for node in ast.walk(tree):
             if not isinstance(node, ast.expr) or sources.is_suppressed(file, node, MIXED_UNITS):
@@ -103,9 +100,8 @@ class _Units:
         operands = _list_operands(node)
         units = [unit for unit in map(self.unit_of, operands) if unit is not None]
         phases = [phase for phase in map(self._value_of, operands) if isinstance(phase, PhaseReference)]
-        if any(
-            phase.decimals for phase in phases
-        ):  # Such a phase scales the fraction that it is compared with.
+        if any(phase.decimals for phase in phases):
+            # Such a phase scales the fraction that it is compared with.
             return any(unit.decimals and unit.is_fraction for unit in units)
         return any(first.clashes_with(second) for first, second in combinations(units, 2))
 

@@ -1,17 +1,16 @@
 """Finds code that tests a phase itself where it means the phase's result."""
 
 import ast
-import inspect
 from collections.abc import Iterator
 from decimal import Decimal
 from enum import Enum, EnumType
 
 from hourglass.workflow.authoring.named_phases import list_variables
-from hourglass.workflow.authoring.reachable_code import COLLECTIONS, Reach, read_attribute
+from hourglass.workflow.authoring.reachable_code import COLLECTIONS, read_attribute
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.handler.context import PhaseReference
-from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache
+from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache, body_of
 from hourglass.workflow.review.code_review.rules import PHASE_AS_VALUE
 from hourglass.workflow.rules import Rules
 
@@ -20,16 +19,12 @@ PLAIN_TYPES = (int, float, str, bytes, Decimal, Enum)
 
 def review_phase_values(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
     """Yield a finding for each phase or condition that the code uses as a truth value, or compares with a constant."""
-    sources, is_error = SourceCache(read), workflow._rules >= Rules.CHECKED
-    codes = (code for phase in workflow.phases for code in (phase.handler, phase.watch, phase.when))
-    roots = map(inspect.unwrap, filter(None, codes))
-    for function in dict.fromkeys(helper for root in roots for helper in Reach.of(root).functions):
-        tree = sources.find_function_node(function)
-        if not isinstance(tree, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
-            continue
-        file, variables = function.__code__.co_filename, list_variables(function)
-        body = tree.body if isinstance(tree.body, list) else [tree.body]
-        nodes = [node for statement in body for node in ast.walk(statement)]
+    sources = SourceCache(read)
+    is_error = workflow._rules >= Rules.CHECKED
+    for function, tree in sources.list_workflow_functions(workflow):
+        file = function.__code__.co_filename
+        variables = list_variables(function)
+        nodes = [node for statement in body_of(tree) for node in ast.walk(statement)]
         own = {*function.__code__.co_varnames, *function.__code__.co_cellvars, *_list_bound(nodes)}
         outer = {name: value for name, value in variables.items() if name not in own}
         for name in (

@@ -14,6 +14,7 @@ from types import FunctionType, ModuleType
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase, event_filters_of
+from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
@@ -223,6 +224,14 @@ class SourceCache:
             except (SyntaxError, ValueError):
                 self._functions[code.co_filename] = {}
         return self._functions[code.co_filename].get((code.co_firstlineno, code.co_name))
+
+    def list_workflow_functions(self, workflow: Workflow) -> Iterator[tuple[FunctionType, ast.AST]]:
+        """Yield each function that the phases' handlers, watches and conditions reach, with its AST node."""
+        codes = (code for phase in workflow.phases for code in (phase.handler, phase.watch, phase.when))
+        roots = map(inspect.unwrap, filter(None, codes))
+        for function in dict.fromkeys(helper for root in roots for helper in Reach.of(root).functions):
+            if (tree := self.find_function_node(function)) is not None:
+                yield function, tree
 
     def find_user_function(self, function: FunctionType, entry_point: FunctionType) -> ast.AST | None:
         """Return the function's AST node if it is defined under the entry point's directory and is not library code."""
