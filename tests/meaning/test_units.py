@@ -32,6 +32,8 @@ async def fine(ctx: Context) -> Decimal: ...
 async def is_below(ctx: Context) -> bool:
     return {}
 """
+PHASES = SOURCE[SOURCE.index("class Terms") :].format("True")
+"""The source without its header, for `load`."""
 LOW = (
     "ctx.result(a)",
     "abs(-ctx.result(a))",
@@ -145,7 +147,7 @@ async def test_results_with_different_decimals_do_not_mix(expression, tmp_path):
 
 def test_a_result_is_not_converted_or_tested_with_the_decimals_of_another_phase():
     with following(Rules.CHECKED):
-        module = load("m = join([])", "int", SOURCE[SOURCE.index("class Terms") :].format("True"))
+        module = load("m = join([])", "int", PHASES)
         fine = context_for(module.is_below, results={module.a: 90, module.b: 92, module.fine: 8}).result(
             module.fine
         )
@@ -180,9 +182,7 @@ def test_validate_reports_a_fraction_that_would_be_scaled_twice(value, is_report
     ["when(result_above(1, 3000), after=[a])", "conditional(when=price_above(3000), after=[a], timeout=60)"],
 )
 def test_a_condition_on_the_integer_behind_a_decimal_does_not_load(phase):
-    helpers = "from hourglass import price_above, result_above\n" + SOURCE[
-        SOURCE.index("class Terms") :
-    ].format("True")
+    helpers = "from hourglass import price_above, result_above\n" + PHASES
     with (
         following(Rules.CHECKED),
         pytest.raises(DefinitionError, match="the integer of 'a', which has 2 decimals"),
@@ -205,7 +205,7 @@ def test_validate_reports_a_fraction_beside_a_result_that_was_passed_on_as_an_in
 
 def test_a_phase_is_compared_with_a_result_of_the_same_decimals():
     with following(Rules.CHECKED):
-        module = load("m = join([])", "int", SOURCE[SOURCE.index("class Terms") :].format("True"))
+        module = load("m = join([])", "int", PHASES)
         limit = context_for(module.is_below, results={module.a: 90, module.b: 92, module.fine: 8}).result(
             module.b
         )

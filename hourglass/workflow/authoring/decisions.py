@@ -5,7 +5,6 @@ from typing import Any
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
 from hourglass.workflow.authoring.authored_phase import (
     Handler,
     Phase,
@@ -15,7 +14,7 @@ from hourglass.workflow.authoring.authored_phase import (
     checkable,
 )
 from hourglass.workflow.authoring.comparisons import read_condition
-from hourglass.workflow.authoring.function_values import run_function
+from hourglass.workflow.authoring.function_values import DEFAULT_TIMEOUT_S, run_function
 from hourglass.workflow.authoring.phase_lists import Phases, list_names
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.conditions.trigger_conditions import Always, Comparison, Condition, ResultCompare
@@ -23,7 +22,6 @@ from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.handler.context import Context
-from hourglass.workflow.phase_arguments import parse_seconds
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.rules import Rules
 from hourglass.workflow.validation import MAX_NAME_BYTES
@@ -78,7 +76,7 @@ def _build_phase(branch: Phase[Any], handler: Handler[bool]) -> Phase[bool]:
     settings = PhaseSettings(
         own.operator_set,
         own.threshold,
-        max(own.timeout_s, parse_seconds(ACTION_TIMEOUT, branch.name, "its timeout")),
+        max(own.timeout_s, DEFAULT_TIMEOUT_S),
         own.after,
         own.avs,
         own.required_stake,

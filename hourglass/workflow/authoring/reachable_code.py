@@ -59,7 +59,8 @@ class Reach:
     def of(cls, function: object) -> "Reach":
         """Return the reach of a function, a method or a `partial`. That of another kind of callable is empty."""
         functions, uses, seen = list[FunctionType](), list[Use](), set[tuple[int, str | None]]()
-        pending, has_choice = [Use(function, HELD, None)], False
+        pending = [Use(function, HELD, None)]
+        has_choice = False
         for use in pending:  # the list grows
             if len(uses) == MAX_VALUES:
                 uses.append(Use(UNDEFINED, None, None))  # stands for the unknown rest
@@ -252,10 +253,8 @@ def _is_branching(operation: str) -> bool:
 def _list_leading_values(function: FunctionType) -> Iterator[object]:
     """Yield the variables and default arguments that a function loads before its first conditional jump."""
     parameters = inspect.signature(function, follow_wrapped=False).parameters
-    defaults, variables = (
-        {name: given.default for name, given in parameters.items()},
-        list_variables(function),
-    )
+    defaults = {name: given.default for name, given in parameters.items()}
+    variables = list_variables(function)
     for step in takewhile(lambda step: not _is_branching(step.opname), dis.get_instructions(function)):
         if step.opname.startswith("LOAD_FAST"):
             # From Python 3.13 on, one instruction can load two variables.

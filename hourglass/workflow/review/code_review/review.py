@@ -118,7 +118,9 @@ def review_code(
     for each in declarations:
         if each.kind in ("function", None):
             known.setdefault(each.name, []).append(each)
-    sources, findings, in_decorator = SourceCache(read), [], list[CodeFinding]()
+    sources = SourceCache(read)
+    findings = list[CodeFinding]()
+    in_decorator = list[CodeFinding]()
     for phase in workflow.phases:
         unreadable = _unreadable_phases(workflow, phase)
         own = _review_function(entry_points_of(phase), sources, hosts, known, phase.index, unreadable)
