@@ -229,7 +229,9 @@ class AggregatorMetrics:
         Calls that are not registered share the label "other".
         """
         self._call_names |= names
-        self._transactions.update({(name, MINED): 0 for name in names.values()})
+        # An alert watches the second outcome, and Prometheus sees no increase in a series' first sample.
+        outcomes = MINED, Reason.STRANGERS_CAPPED.code
+        self._transactions.update({(name, outcome): 0 for name in names.values() for outcome in outcomes})
 
     def count_message(self, message: Message) -> None:
         """Count a received message by its kind."""

@@ -11,6 +11,7 @@ import yaml
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric as Family
 
+from aggregator.metrics import AggregatorMetrics
 from hourglass.errors import HourglassError
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import RETENTION_S, Increase, MetricHistory, MetricSeries
@@ -139,3 +140,8 @@ def test_first_event_of_a_new_series_raises_its_alert(alert: str, series: str) -
     history.update([family("refused_total", 0)], 0)
     history.update([family("refused_total", 0), family(series, 1)], 5)
     assert list(rule.condition.evaluate(history).values()) == [1]
+
+
+def test_prometheus_gets_a_zero_before_the_first_capped_transaction() -> None:
+    samples = [sample for family in AggregatorMetrics().event_metric_families() for sample in family.samples]
+    assert {sample.value for sample in samples if sample.labels.get("outcome") == "strangers_capped"} == {0}
