@@ -32,7 +32,7 @@ from agent.performers.python_messages import (
     permitted_reason,
 )
 from agent.performers.python_process import PythonProcess, start_process
-from agent.performers.source_files import hash_projects, hash_sources
+from agent.performers.source_files import find_hidden_rules, hash_projects, hash_sources
 from agent.sandbox.confinement import Confinement, require_confined
 from agent.sandbox.metering import metered
 from agent.sandbox.output import BYTES_PER_TOKEN, escape
@@ -436,6 +436,12 @@ class PythonPerformer:
 
         Raises ConfigError if the new code fails to load. The old worker then stays in use.
         """
+        if hidden := await self._find_hidden_rules():
+            raise ConfigError(
+                Reason.CODE_DOES_NOT_LOAD,
+                f"{hidden[0]} has stated `rules` only since the sandbox was set up, so the handlers cannot read it: "
+                "restart the agent.",
+            )
         old = self._worker
         new = await self._start()
         if old is not None and old is not new and old.alive:
@@ -491,9 +497,16 @@ class PythonPerformer:
         """
         if self.release is not None:
             return {}
-        return await asyncio.to_thread(
-            hash_projects if self.confinement is None else hash_sources, self.specs
-        )
+        if self.confinement is None:
+            return await asyncio.to_thread(hash_projects, self.specs)
+        # Record the rules that the worker will follow, so that a file that it cannot read still counts as changed.
+        unseen = dict.fromkeys(await self._find_hidden_rules(), Rules.UNSTATED.name)
+        return await asyncio.to_thread(hash_sources, self.specs) | unseen
+
+    async def _find_hidden_rules(self) -> list[str]:
+        if self.confinement is None or self.release is not None:
+            return []
+        return await asyncio.to_thread(find_hidden_rules, self.specs, self.confinement.readable)
 
     async def _read_hello(self, worker: PythonProcess) -> Hello:
         """Read the worker's description of its workflows. Raises ConfigError if it sends no valid one."""

@@ -48,6 +48,19 @@ def hash_projects(specs: Iterable[str]) -> dict[str, str]:
     return _fingerprint_readable(project_folder(folder) / PROJECT for folder in source_folders(specs))
 
 
+def find_hidden_rules(specs: Iterable[str], readable: Sequence[Path]) -> list[str]:
+    """Return the projects' files that state rules which a sandbox with these readable paths cannot see.
+
+    A sandbox's paths are fixed when the agent starts, and include a project's file only if it stated rules then.
+    """
+    return [
+        file
+        for file, fingerprint in hash_projects(specs).items()
+        if fingerprint != Rules.UNSTATED.name
+        and not any(Path(file).is_relative_to(path.resolve()) for path in readable)
+    ]
+
+
 def _fingerprint_readable(paths: Iterable[Path]) -> dict[str, str]:
     return {str(path): fingerprint for path in paths if (fingerprint := fingerprint_file(path))}
 

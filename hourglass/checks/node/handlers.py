@@ -34,6 +34,7 @@ from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResou
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, unclear, warns
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.monitoring.status_client import fetch_status
+from hourglass.project.contract_addresses import PROJECT
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.releases.limits import MIB
 from hourglass.releases.text import escaped
@@ -131,7 +132,8 @@ def _changed_files(
     """Return the source files that changed after the running agent loaded them.
 
     The agent's status API provides this information, if it is available. Otherwise a file counts as changed if it was
-    modified after the agent locked its key at startup.
+    modified after the agent locked its key at startup. That does not apply to a project's file, most of whose edits
+    change no code.
     """
     if settings.api is not None and settings.api.port:
         status = fetch_status(f"http://{settings.api.host}:{settings.api.port}")
@@ -140,7 +142,8 @@ def _changed_files(
     if settings.reload or settings.signer is not None:
         return []
     since = get_lock_time((keys.get().public_keys or {}).values(), settings.key_locks)
-    return [] if since is None else [path for path in files if Path(path).stat().st_mtime > since]
+    code = (path for path in map(Path, files) if path.name != PROJECT)
+    return [] if since is None else [str(path) for path in code if path.stat().st_mtime > since]
 
 
 def _first_error(error: Exception) -> Exception:

@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -10,10 +11,14 @@ from support import samples
 from support.pacing import record_calls, until_more
 from support.waiting import TIMEOUT_S, eventually
 
+from agent.egress.config import EgressConfig
 from agent.performers import code_files
 from agent.performers.code_files import NOT_RELOADED, OUTDATED, RELOADED, CodeFiles
+from agent.performers.opening import open_workflows
 from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
+from agent.sandbox.config import SandboxConfig
+from hourglass.checks.node import handlers as node_checks
 from hourglass.workflow.identifiers import Attempt, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 
@@ -161,3 +166,37 @@ async def test_project_file_causes_a_reload_only_when_its_rules_change(
         await eventually(lambda: files.reloads)
         await until_more(polls, 8)
         assert (files.reloads, files.changed) == (1, ())
+
+
+async def test_sandbox_that_cannot_read_newly_stated_rules_asks_for_a_restart(tmp_path: Path) -> None:
+    (tmp_path / "flows").mkdir()
+    author, project = Author(tmp_path / "flows"), tmp_path / "hourglass.yaml"
+    project.write_text("name: edited\n", "utf-8")
+    files = CodeFiles(reload=True)
+    specs = [f"{author.folder}/edited.py"]
+    async with open_workflows(specs, {}, EgressConfig(), SandboxConfig()) as (performer,):
+        with capture_logs() as logged:
+            async with files.watch_source_files([performer]):
+                project.write_text("name: edited\nrules: 2\n", "utf-8")
+                await eventually(lambda: said(logged) and files.changed)
+        assert [entry["event"] for entry in said(logged)] == [NOT_RELOADED]
+        assert "restart the agent" in said(logged)[0]["detail"]
+        assert (files.reloads, files.changed) == (0, (str(project),))
+        crashed = performer._worker
+        crashed.kill()
+        await eventually(lambda: not crashed.alive)
+        assert await answer_of(performer) == b"old"
+        assert code_files.changed_files(performer.files, code_files.hash_files(performer.files)) == (
+            str(project),
+        )
+
+
+def test_node_check_takes_no_edit_of_the_project_file_for_newer_code(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (project := author.folder / "hourglass.yaml").write_text("# a comment\n", "utf-8")
+    monkeypatch.setattr(node_checks, "get_lock_time", lambda *_: 0.0)
+    settings = SimpleNamespace(api=None, reload=False, signer=None, key_locks=None)
+    keys = SimpleNamespace(get=lambda: SimpleNamespace(public_keys={}))
+    code = str(author.folder / "edited.py")
+    assert node_checks._changed_files(settings, keys, (str(project), code)) == [code]
