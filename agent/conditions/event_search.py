@@ -32,7 +32,6 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     WorkflowId,
 )
-from hourglass.workflow.release import phase_with_release
 
 MAX_LOOK_BACK_BLOCKS = 50_400
 """A week on Ethereum. Anyone can start an execution with an older event, from which no search begins."""
@@ -282,4 +281,4 @@ class EventSearch:
 
 def sees_earlier_events(phase: PhaseDefinition) -> bool:
     """Return True if the phase's wait also sees the events between the execution's start and its own."""
-    return phase_with_release(phase, None).metadata.endswith(EARLIER_EVENTS_MARKER)
+    return EARLIER_EVENTS_MARKER in phase.metadata

@@ -68,7 +68,7 @@ class RetryChecks:
         if rejection is None and not retried:
             return None
         age_s = execution.started_at - at.time
-        if rejection and age_s > max_start_delay_s(event.topics, is_retry=True):
+        if rejection and age_s > max_start_delay_s(event.topics, is_owed=True):
             return rejection  # The age bounds the search for the first execution.
         if accounts is None:
             return rejection or Rejection(Reason.STARTERS_UNKNOWN, "The execution is a retry.")

@@ -12,6 +12,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,
@@ -183,6 +184,8 @@ class CheckPhaseTimeout(BaseCall):
     phase_index: PhaseIndex
     vault: Address | None = field(default=None, compare=False)
     """The at-cost fee vault whose `timeOut` makes the call and reimburses it. None calls the state machine."""
+    cause: MissCause | None = field(default=None, compare=False)
+    """The cause that the transaction states after its arguments."""
 
     @property
     def is_paid_at_cost(self) -> bool:

@@ -65,7 +65,7 @@ UNTIL_FINALIZED = MAX_CONFIRMATIONS
 FINALITY_S = 1_800
 """The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
 EARLIER_EVENTS_MARKER = b"\xffsince_start"
-"""Ends the metadata of a wait that sees every event since its execution started."""
+"""Marks the metadata of a wait that sees every event since its execution started."""
 SKIPPABLE_MARKER = b"\xffskippable"
 """Follows the reducer in the metadata of an observation that the workflow's code skips with its branch."""
 READS_AT_MARKER = b"\xffreads_at="
@@ -254,6 +254,8 @@ class RegisteredWorkflow:
     do so too.
     """
     definition: WorkflowDefinition
+    registered_at: int = field(default=0, compare=False)
+    """The timestamp of the block that registered this version."""
 
     def operator_set(self, phase_index: PhaseIndex) -> OperatorSetId:
         """Return the ID of the operator set that executes the phase."""

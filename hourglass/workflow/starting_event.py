@@ -141,28 +141,29 @@ MAX_DATA_BYTES = MAX_RESULT_BYTES + 7 * WORD_BYTES
 possible result.
 """
 MAX_EVENT_AGE_S = 86_400
-"""The maximum delay, in seconds, between an event and the start of its execution.
+"""The maximum delay, in seconds, between an event and the start of an execution that owes no calls.
 
-Operators reject an execution that starts later, unless the workflow's creator started it directly. The limit leaves
-time for aggregators to catch up after an outage. They read up to 2,000 past blocks, which is under seven hours on
-Ethereum.
+Operators reject an execution that starts later, unless the workflow's creator started it directly.
 """
 MAX_GUARDED_RESULT_AGE_S = 900
 """The same limit for a result that is awaited under an upstream policy. It also applies to the workflow's creator.
 
 A consumer's `maxResultAge` counts from the downstream phase, so a schedule's owner can add this delay unnoticed.
 """
-MAX_RETRY_AGE_S = 30 * 86_400
-"""The same limit for a retry by the schedule's owner. It leaves time for a fix and for a trust policy's delay."""
+MAX_OWED_AGE_S = 30 * 86_400
+"""The same limit for work that is owed or half done, and for a retry by the schedule's owner.
+
+It leaves time for an outage, or for a fix and a trust policy's delay.
+"""
 RETRY_INDEX = 2**32 - 1
 """The log index that marks a retry. Agents of earlier releases find no such log, and reject the execution."""
 
 
-def max_start_delay_s(topics: tuple[bytes | None, ...], is_retry: bool = False) -> int:
+def max_start_delay_s(topics: tuple[bytes | None, ...], is_owed: bool = False) -> int:
     """Return the maximum delay between an event with these topics and the start of its execution."""
     if upstream_trust_of(topics) is not None:
         return MAX_GUARDED_RESULT_AGE_S
-    return MAX_RETRY_AGE_S if is_retry else MAX_EVENT_AGE_S
+    return MAX_OWED_AGE_S if is_owed else MAX_EVENT_AGE_S
 
 
 class EventPosition(NamedTuple):

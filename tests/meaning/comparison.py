@@ -140,7 +140,7 @@ def _check_waiting(module, definition, interpreter):
             awaited += [other for other in definition.phases[index].dependencies if other not in awaited]
         names = {definition.phases[index].name for index in awaited} & interpreter.steps.keys()
         assert names == set(interpreter.in_order(interpreter.waits_for(name))), name
-        assert stored.metadata.endswith(EARLIER_EVENTS_MARKER) == interpreter.sees_earlier_events(name), name
+        assert (EARLIER_EVENTS_MARKER in stored.metadata) == interpreter.sees_earlier_events(name), name
 
 
 def _choose_scenarios(interpreter, random, may_fail, count):

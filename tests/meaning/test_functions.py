@@ -412,7 +412,7 @@ def load_instalments(payment):
 @pytest.mark.parametrize("payment", ["built", "looked_up"])
 def test_one_log_cannot_end_two_waits_whose_code_does_not_name_its_event(payment):
     phases = load_instalments(payment).flow.compile().phases
-    assert [phase.metadata.endswith(EARLIER_EVENTS_MARKER) for phase in phases[-2:]] == [True, False]
+    assert [EARLIER_EVENTS_MARKER in phase.metadata for phase in phases[-2:]] == [True, False]
 
 
 async def test_a_wait_for_an_event_that_the_compiler_did_not_know_of_raises_an_error():

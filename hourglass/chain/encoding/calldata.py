@@ -39,10 +39,8 @@ def encode_calldata(machine: Contract, call: Call) -> bytes:
             return load_contract("TaskMailbox").encode_call(
                 "submitResult", task_hash, certificate.encode(), result
             )
-        case CheckPhaseTimeout(execution_id, phase_index, vault) if vault is not None:
-            return load_contract("AtCostVault").encode_call("timeOut", execution_id, phase_index)
-        case CheckPhaseTimeout(execution_id, phase_index):
-            return machine.encode_call("checkPhaseTimeout", execution_id, phase_index)
+        case CheckPhaseTimeout():
+            return _timeout_calldata(machine, call)
         case Trigger(execution_id, phase_index, data):
             return machine.encode_call("trigger", execution_id, phase_index, data)
         case CancelExecution(execution_id):
@@ -64,6 +62,13 @@ def encode_calldata(machine: Contract, call: Call) -> bytes:
 def batch_calldata(machine: Contract, calls: Sequence[bytes], gas_limits: Sequence[int]) -> bytes:
     """Return the calldata of a `batch` call that wraps several encoded calls, each with its own gas limit."""
     return machine.encode_call("batch", list(zip(gas_limits, calls, strict=True)))
+
+
+def _timeout_calldata(machine: Contract, call: CheckPhaseTimeout) -> bytes:
+    suffix = b"" if call.cause is None else call.cause.value
+    if call.vault is None:
+        return machine.encode_call("checkPhaseTimeout", call.execution_id, call.phase_index) + suffix
+    return load_contract("AtCostVault").encode_call("timeOut", call.execution_id, call.phase_index) + suffix
 
 
 def _registration_calldata(

@@ -155,13 +155,13 @@ def decode_workflow(
 
     Raises ValueError if the two lists differ in length.
     """
-    (found_id, creator, version, _created, hash_, avs, execution_timeout, name, triggers) = view
+    (found_id, creator, version, created, hash_, avs, execution_timeout, name, triggers) = view
     definition = WorkflowDefinition(
         name,
         tuple(_phase_definition(*both) for both in zip(phases, options, strict=True)),
         execution_timeout,
     )
-    return RegisteredWorkflow(found_id, creator, version, hash_, avs, triggers, definition)
+    return RegisteredWorkflow(found_id, creator, version, hash_, avs, triggers, definition, created)
 
 
 def _phase_definition(defined: tuple[Any, ...], options: tuple[Any, ...]) -> PhaseDefinition:

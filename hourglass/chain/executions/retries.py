@@ -97,7 +97,7 @@ async def objection_to_age(
     Only a fix justifies more than the usual day. A release that is new since the event's first execution has passed
     the consumers' trust policies. Without a release, a definition does not show whether the code has changed.
     """
-    if age_s > (limit_s := max_start_delay_s(event.topics, is_retry=True)):
+    if age_s > (limit_s := max_start_delay_s(event.topics, is_owed=True)):
         return f"The event is {age_s} s old; the limit is {limit_s} s."
     known = {old.definition_hash for old in await versions_up_to(chain, first)}
     if age_s > MAX_EVENT_AGE_S and release_of(version.definition) and version.definition_hash in known:

@@ -16,6 +16,7 @@ from hourglass.workflow.authoring.function_values import interpret_value, is_str
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
+from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
 from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
@@ -56,6 +57,7 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.limits import MAX_KEYS
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.rules import Rules
+from hourglass.workflow.streams.actions import CALL, CALLS, OWED
 from hourglass.workflow.streams.decimals import RAW_PREFIX, decimals_marker, decimals_of
 from hourglass.workflow.streams.keyed.observations import MAX_KEYED_VALUES_PER_S
 from hourglass.workflow.streams.latest import MAX_VALUES_PER_S
@@ -75,7 +77,7 @@ def compile_workflow(
     name: str, timeout_s: int, phases: Sequence[Phase[Any]], rules: Rules
 ) -> WorkflowDefinition:
     """Compile and validate a workflow. Raises DefinitionError if the workflow is invalid or could never complete."""
-    compiled = tuple(_compile_phase(phase, phases) for phase in phases)
+    compiled = tuple(_compile_phase(phase, phases, rules) for phase in phases)
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
     _check_values_per_second(definition)
@@ -104,7 +106,7 @@ def compile_workflow(
     return definition
 
 
-def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinition:
+def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules) -> PhaseDefinition:
     settings = phase.settings
     if isinstance(settings.on_failure, str) and settings.on_failure in POLICIES:
         policy, fallback = POLICIES[settings.on_failure], NO_FALLBACK
@@ -118,6 +120,8 @@ def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefi
             f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."
         )
     metadata = phase.metadata if phase._gate is None else phase.metadata + SKIPPABLE_MARKER
+    if rules >= Rules.CHECKED and phase.value_type in (CALL, CALLS) and not PLANS[phase.phase_type].ticks:
+        metadata += OWED_MARKER if settings.calls_expire_s == OWED else CALLS_MARKER
     if phase.decimals is not None and not PLANS[phase.phase_type].observes:
         metadata = RAW_PREFIX + decimals_marker(phase.decimals).encode() + metadata
     return PhaseDefinition(

@@ -73,7 +73,7 @@ def _warn_of_needless_check(phase: Phase[Any], workflow: Workflow) -> Iterator[s
 
 def _warn_of_early_event(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
     """Warn about a wait that starts only some phases after the request that it may be waiting to see answered."""
-    if phase.trigger_mode is TriggerMode.SOURCE or phase.metadata.endswith(EARLIER_EVENTS_MARKER):
+    if phase.trigger_mode is TriggerMode.SOURCE or EARLIER_EVENTS_MARKER in phase.metadata:
         return
     if workflow._rules >= Rules.CHECKED and (rival := find_rival_wait(phase, workflow.phases)) is not None:
         yield (

@@ -51,7 +51,7 @@ from hourglass.workflow.release import with_release
 from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
-    MAX_RETRY_AGE_S,
+    MAX_OWED_AGE_S,
     PHASE_COMPLETED_TOPIC,
     StartingEvent,
     encode_event_payload,
@@ -229,8 +229,8 @@ async def test_an_execution_that_no_schedule_can_repeat_gets_another_remedy(auth
     failed = await insurer.fail(await insurer.start(event), RAINFALL)
     await insurer.call("setLimits", replace(LIMITS, runs=0).as_tuple())
     assert f"was replaced. → To start an unrelated execution, run `{by_hand}`" in await author.refusal(failed)
-    await world.advance(MAX_RETRY_AGE_S)
-    assert f"the limit is {MAX_RETRY_AGE_S} s" in await author.refusal(failed)
+    await world.advance(MAX_OWED_AGE_S)
+    assert f"the limit is {MAX_OWED_AGE_S} s" in await author.refusal(failed)
 
     me, now = world.admin.address, (await world.chain.head()).timestamp
     await world.send(

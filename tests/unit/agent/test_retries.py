@@ -29,7 +29,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.release import with_release
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
-    MAX_RETRY_AGE_S,
+    MAX_OWED_AGE_S,
     PHASE_COMPLETED_TOPIC,
     StartingEvent,
     encode_event_payload,
@@ -215,7 +215,7 @@ async def test_a_retry_is_as_timely_as_the_first_execution(
     await insurer.call("setPaused", False)
     assert await again(failures[0], timely) is None
     assert await again(await insurer.fail(await insurer.start(late), *results), late) is Reason.EVENT_TOO_OLD
-    await insurer.world.advance(MAX_RETRY_AGE_S)
+    await insurer.world.advance(MAX_OWED_AGE_S)
     assert await again(failures[1], forgotten) is Reason.EVENT_TOO_OLD
 
 
@@ -333,7 +333,7 @@ async def test_an_ancient_event_is_refused_without_a_log_search(
 ) -> None:
     event = await insurer.emit()
     monkeypatch.setattr("agent.reading.causes.find_first_execution", None)
-    await insurer.world.advance(MAX_RETRY_AGE_S + 1)
+    await insurer.world.advance(MAX_OWED_AGE_S + 1)
     assert await insurer.verdict(await insurer.start(event), event) is Reason.EVENT_TOO_OLD
 
 

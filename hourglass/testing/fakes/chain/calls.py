@@ -231,6 +231,7 @@ class CallExecutor(CallState):
             self.home.avs,
             call.authorized_triggers,
             definition,
+            self.now,
         )
         self._require_tables(workflow, lasting=True)
         self.state = replace(

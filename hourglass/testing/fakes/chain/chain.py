@@ -17,7 +17,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.table_rule import TableFacts, TableLimits
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SubmitPhaseResult
-from hourglass.chain.encoding.calldata import encode_calldata
+from hourglass.chain.encoding.calldata import call_target, encode_calldata
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.decoding import to_camel_case
 from hourglass.chain.encoding.view_batches import ViewCall
@@ -51,7 +51,7 @@ from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 from hourglass.workflow.execution.events import LoggedEvent, PhaseFailed, PhaseStarted, WorkflowEvent
 from hourglass.workflow.execution.state import ExecutionState, PhaseStatus, status_at
-from hourglass.workflow.handler.chain_reads import ContractError
+from hourglass.workflow.handler.chain_reads import ContractError, Transaction
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     ZERO_ADDRESS,
@@ -495,11 +495,31 @@ class MemoryChain(MockStateReads):
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """Return a transaction's calldata, or None until the transaction is in a visible block."""
-        found = await self.receipt(tx_hash)
-        block = None if found is None else self.ledger.get_block(found.block)
-        sent = () if block is None else block.transactions
-        calls = (transaction.call for transaction in sent if transaction.tx_hash == tx_hash)
-        return next((encode_calldata(self.machine, call) for call in calls), None)
+        sent = await self._sent_transaction(tx_hash)
+        return None if sent is None else sent.data
+
+    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
+        """Return a transaction that was sent to the ledger, or else one that a test has described."""
+        if self.ledger.receipt(tx_hash) is None:
+            return await MockStateReads.mined_transaction(self, tx_hash)
+        return await self._sent_transaction(tx_hash)
+
+    async def _sent_transaction(self, tx_hash: TxHash) -> Transaction | None:
+        receipt = await self.receipt(tx_hash)
+        if receipt is None or (block := self.ledger.get_block(receipt.block)) is None:
+            return None
+        for sent in block.transactions:
+            if sent.tx_hash == tx_hash:
+                return Transaction(
+                    hash=tx_hash,
+                    sender=sent.sender,
+                    to=call_target(sent.call, self.state_machine),
+                    data=encode_calldata(self.machine, sent.call),
+                    block=receipt.block,
+                    block_hash=block.header.hash,
+                    succeeded=receipt.succeeded,
+                )
+        return None
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 

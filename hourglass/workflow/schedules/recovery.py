@@ -1,0 +1,213 @@
+"""The one rule that says what an event still needs, given its executions.
+
+Aggregators act on it, and `status` reports it. It depends only on the chain, so every reader agrees at any time, and
+an event that it has given up stays given up until its author acts.
+"""
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass
+from enum import Enum
+
+from hourglass.reasons import Reason
+from hourglass.workflow.call_marks import is_marked, owes_calls, returns_calls
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.execution.miss_causes import MissCause
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.starting_event import max_start_delay_s
+
+MAX_FAILED_EXECUTIONS = 3
+"""The executions of one event that may end in a handler's failure. Those that an outage ends do not count."""
+MAX_AUTOMATIC_RESUMES = 8
+FIRST_WAIT_S, LONGEST_WAIT_S = 60, 86_400
+"""The least time between two starts of one event. It grows tenfold with each failure, and doubles with each outage."""
+WORST_FIRST = MissCause.PERMANENT, MissCause.FAILURE, MissCause.UNMET, MissCause.OUTAGE
+
+
+class Step(Enum):
+    """What an event needs next."""
+
+    START = "it has no execution yet"
+    WAIT = "an execution is running"
+    RESTART = "its execution ended without a result, so another replaces it"
+    RESUME = "its execution ended early, so another keeps its results and runs the rest"
+    NOTHING = "its execution ran every phase that can act"
+    LOST = "it gets no further execution, unless its author retries it"
+    DISMISSED = "its author has given it up"
+
+
+@dataclass(frozen=True, slots=True)
+class EventRun:
+    """One execution of an event."""
+
+    state: ExecutionState
+    definition: WorkflowDefinition
+    started_at: int
+    causes: Mapping[PhaseIndex, MissCause]
+    """The cause for each phase that failed, or was skipped at its deadline."""
+    consumers: Set[PhaseIndex] = frozenset()
+    """The phases that have a consumer on any chain. They matter only if `causes` is not empty."""
+    is_sponsored: bool = True
+    """False if a third party started it. Operators may rightly have refused it, so its failure does not count."""
+
+    @property
+    def results(self) -> dict[PhaseIndex, bytes]:
+        """The certified results."""
+        return {
+            index: phase.completed.result for index, phase in self.state.phases.items() if phase.completed
+        }
+
+    @property
+    def has_calls(self) -> bool:
+        """True if a phase that is marked as returning calls has returned some."""
+        return any(
+            result and returns_calls(self.definition.phases[index]) for index, result in self.results.items()
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class EventFacts:
+    """What the chain shows about an event."""
+
+    time: int
+    topics: tuple[bytes | None, ...]
+    life_s: int
+    """The seconds after `time` in which operators accept a start."""
+    runs: Sequence[EventRun] = ()
+    """The executions, oldest first."""
+    is_dismissed: bool = False
+    is_watched: bool = True
+    """False if the schedule can no longer start the event, because it has ended, or was paused and resumed since."""
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    """An event's next step, with the reason for one that follows a failure."""
+
+    step: Step
+    reason: Reason | None = None
+    detail: str = ""
+    cause: MissCause | None = None
+    not_before: int = 0
+    not_after: int = 0
+    """The chain times between which the next execution may start."""
+
+
+def find_need(event: EventFacts, now: int) -> Need:
+    """Return what an event needs at a chain time."""
+    latest = event.runs[-1] if event.runs else None
+    if latest is not None and latest.state.status is ExecutionStatus.RUNNING:
+        return Need(Step.WAIT)
+    if latest is not None and latest.state.status is ExecutionStatus.CANCELLED:
+        return Need(Step.DISMISSED)
+    # A third party's execution without a result has changed nothing.
+    runs = [run for run in event.runs if run.is_sponsored or run.results]
+    if runs and runs[-1].state.status is not ExecutionStatus.CANCELLED and not find_missed_phases(runs[-1]):
+        return Need(Step.NOTHING)
+    if event.is_dismissed:
+        return Need(Step.DISMISSED)
+    need = _after_miss(event, runs) if runs and find_missed_phases(runs[-1]) else _first_start(event)
+    if need.step is Step.LOST:
+        return need
+    if not event.is_watched:
+        detail = f"{need.detail} Its schedule has since ended or been paused."
+        return Need(Step.LOST, Reason.SERVICE_STOPPED, detail.strip(), need.cause)
+    if now > need.not_after:
+        detail = f"{need.detail} The event is {now - event.time} s old; the limit is {need.not_after - event.time} s."
+        return Need(Step.LOST, Reason.EVENT_TOO_OLD, detail.strip(), need.cause)
+    return need
+
+
+def find_missed_phases(run: EventRun) -> list[PhaseIndex]:
+    """Return the phases whose lack of a result has kept an ended execution from an effect."""
+    state, phases = run.state, run.definition.phases
+    # A fallback stands in for its phase, and a condition that stayed false is a decision to skip one.
+    missed = [
+        index
+        for index, cause in sorted(run.causes.items())
+        if state.phase(index).fallback is None
+        and not (state.phase(index).status is PhaseStatus.SKIPPED and cause is MissCause.UNMET)
+    ]
+    if not run.results:
+        return missed
+    effects = {PhaseIndex(index) for index, phase in enumerate(phases) if returns_calls(phase)} | set(
+        run.consumers
+    )
+    if state.status is ExecutionStatus.FAILED:
+        primaries = set(map(PhaseIndex, range(len(phases)))) - run.definition.fallbacks
+        unfinished = (index for index in primaries if not state.is_resolved(index))
+        if not effects or any(
+            effects.intersection(run.definition.fallback_chain(index)) for index in unfinished
+        ):
+            return missed
+    # Without a consumer, whoever reads the execution most likely reads its last phase.
+    effects = effects or {PhaseIndex(len(phases) - 1)}
+    return [index for index in missed if effects & _skipped_with(run, index)]
+
+
+def _skipped_with(run: EventRun, missed: PhaseIndex) -> set[PhaseIndex]:
+    """Return a phase, the phases that it stands in for, and the later ones that were skipped after it."""
+    definition = run.definition
+    indices = [PhaseIndex(index) for index in range(len(definition.phases))]
+    found = {index for index in indices if missed in definition.fallback_chain(index)}
+    skipped = [index for index in indices if run.state.phase(index).status is PhaseStatus.SKIPPED]
+    while more := {index for index in skipped if found & set(definition.phases[index].dependencies)} - found:
+        found |= more
+    return found
+
+
+def find_cause(run: EventRun) -> MissCause | None:
+    """Return the worst cause among the phases that the execution has missed."""
+    causes = {run.causes[index] for index in find_missed_phases(run)}
+    return next((cause for cause in WORST_FIRST if cause in causes), None)
+
+
+def _first_start(event: EventFacts) -> Need:
+    step = Step.RESTART if event.runs else Step.START
+    return Need(step, not_after=event.time + event.life_s)
+
+
+def _after_miss(event: EventFacts, runs: Sequence[EventRun]) -> Need:
+    run = runs[-1]
+    cause = find_cause(run)
+    index = next(index for index in find_missed_phases(run) if run.causes[index] is cause)
+    subject = f"Phase {run.definition.phases[index].name!r} of execution 0x{run.state.execution_id.hex()}"
+    if cause is MissCause.PERMANENT:
+        return Need(Step.LOST, Reason.PERMANENT_ERROR, f"{subject} raised `PermanentError`.", cause)
+    reason, detail = _describe_miss(subject, cause)
+    failures = sum(find_cause(each) not in (None, MissCause.OUTAGE) for each in runs)
+    if cause is not MissCause.OUTAGE and failures >= MAX_FAILED_EXECUTIONS:
+        return Need(
+            Step.LOST, reason, f"{detail} The event has had {failures} executions that failed.", cause
+        )
+    if run.results and (objection := _objection_to_resume(runs, cause)):
+        return Need(Step.LOST, reason, f"{detail} {objection}".strip(), cause)
+    factor = 2 ** (len(runs) - failures - 1) if cause is MissCause.OUTAGE else 10 ** (failures - 1)
+    not_before = run.started_at + min(FIRST_WAIT_S * factor, LONGEST_WAIT_S)
+    # An execution that has acted must be finished, even if it owes nothing: a freeze needs its release.
+    has_acted = any(is_marked(each.definition) and each.has_calls for each in runs)
+    life_s = max_start_delay_s(event.topics, is_owed=True) if has_acted else event.life_s
+    step = Step.RESUME if run.results else Step.RESTART
+    return Need(step, reason, detail, cause, not_before, event.time + life_s)
+
+
+def _describe_miss(subject: str, cause: MissCause | None) -> tuple[Reason, str]:
+    if cause is MissCause.OUTAGE:
+        return Reason.QUORUM_NOT_REACHED, f"{subject} got no result, because no quorum could work on it."
+    if cause is MissCause.UNMET:
+        return Reason.CONDITION_UNMET, f"{subject} failed, because its condition did not hold."
+    return Reason.QUORUM_NOT_REACHED, f"{subject} failed."
+
+
+def _objection_to_resume(runs: Sequence[EventRun], cause: MissCause | None) -> str:
+    """Return why only the author may continue after an execution with results, as a sentence, or ""."""
+    run = runs[-1]
+    if cause is MissCause.UNMET:
+        return "Another execution would wait longer than its author has allowed."
+    if not is_marked(run.definition):
+        return "Aggregators resume only a workflow that returns calls and states `rules: 2`."
+    if run.definition.execution_timeout_s and not owes_calls(run.definition):
+        return "Another execution would exceed the workflow's own timeout."
+    if sum(bool(each.results) for each in runs) > MAX_AUTOMATIC_RESUMES:
+        return f"The event has been resumed {MAX_AUTOMATIC_RESUMES} times."
+    return ""
