@@ -62,6 +62,8 @@ The delay lets a lagging RPC endpoint catch up, so that the last attempt is simu
 RECHECK_BACKOFF_FACTOR = 4
 """Factor by which the interval between rechecks of a completed job grows. Rechecks detect if a reorg undid the job."""
 MAX_RECHECK_INTERVAL_S = 1_800.0
+MAX_COUNTED_FAILURES = 64
+"""The most failures that count against an address, so that as many successes always end its backoff."""
 INITIAL_READ_BACKOFF_S, MAX_READ_BACKOFF_S = 0.1, 5.0
 """The initial and the maximum delay, in seconds, between two tries in `retry_forever`."""
 
@@ -305,35 +307,58 @@ class RetryState:
 
 
 @dataclass(slots=True)
+class _FailureRecord:
+    """The recent failures of one address's jobs."""
+
+    failures: int = 0
+    """The failed jobs, less one for each success."""
+    rounds: int = 0
+    """The groups of failed jobs that were in flight together. It sets the delay, and never exceeds `failures`."""
+    retry_at: float = 0.0
+
+
+@dataclass(slots=True)
 class AddressBackoff:
-    """Per-address backoff: after one job fails, all jobs for the same address are delayed."""
+    """Per-address backoff: after one job fails, all jobs for the same address are delayed.
+
+    Jobs that were in flight together usually fail for one cause, so they double the delay only once.
+    """
 
     first_s: float
     longest_s: float
-    _by_address: dict[Address, tuple[int, float]] = field(default_factory=dict)
+    _by_address: dict[Address, _FailureRecord] = field(default_factory=dict)
 
     def retry_at(self, address: Address) -> float:
         """Return the time at which jobs for the address may be retried."""
-        return self._by_address.get(address, (0, 0.0))[1]
+        record = self._by_address.get(address)
+        return 0.0 if record is None else record.retry_at
 
-    def record_failure(self, address: Address, now: float) -> None:
-        """Count a failure and extend the address's backoff."""
-        failures = min(self._by_address.get(address, (0, 0.0))[0] + 1, 64)
-        self._by_address[address] = failures, now + backoff_s(failures, self.first_s, self.longest_s)
+    def record_failure(self, address: Address, now: float, began_at: float | None = None) -> None:
+        """Count a failure, and extend the backoff unless the job began before the current backoff ended.
+
+        Pass `began_at` for a job that waits for a transaction, because such a job can outlast a backoff.
+        """
+        record = self._by_address.setdefault(address, _FailureRecord())
+        record.failures = min(record.failures + 1, MAX_COUNTED_FAILURES)
+        if (now if began_at is None else began_at) >= record.retry_at:
+            record.rounds = min(record.rounds + 1, record.failures)
+            record.retry_at = now + backoff_s(record.rounds, self.first_s, self.longest_s)
 
     def clear(self, address: Address) -> None:
         """End the address's backoff, because the cause of its failures may have ended."""
         self._by_address.pop(address, None)
 
     def record_success(self, address: Address) -> None:
-        """Reduce the address's failure count by one.
+        """Offset one failed job of the address.
 
-        If a success reset the count to zero, a contract could avoid the backoff by alternating between success and
-        failure.
+        If a success offset a whole round, a contract could avoid the backoff by letting one job of each round succeed.
         """
-        failures, until = self._by_address.pop(address, (0, 0.0))
-        if failures > 1:
-            self._by_address[address] = failures - 1, until
+        if (record := self._by_address.get(address)) is None:
+            return
+        record.failures -= 1
+        record.rounds = min(record.rounds, record.failures)
+        if not record.failures:
+            del self._by_address[address]
 
 
 T = TypeVar("T")
