@@ -17,7 +17,10 @@ from hourglass.client.releases import Rollout
 from hourglass.client.results import Result
 from hourglass.client.service import DeployedSchedule
 from hourglass.extensions.services.health import (
+    EventAccount,
+    EventOutcome,
     ServiceEffect,
+    ServiceEvent,
     ServiceFunds,
     ServiceHealth,
     ServiceProblem,
@@ -35,6 +38,8 @@ __all__ = [
     "Closing",
     "DeployedContract",
     "DeployedSchedule",
+    "EventAccount",
+    "EventOutcome",
     "Execution",
     "Money",
     "Registration",
@@ -42,6 +47,7 @@ __all__ = [
     "Rollout",
     "SafeBatch",
     "ServiceEffect",
+    "ServiceEvent",
     "ServiceFunds",
     "ServiceHealth",
     "ServiceProblem",

@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding.calls import Call
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ExecutionId
 
 
 class ServiceState(Enum):
@@ -74,6 +74,81 @@ class ServiceFunds:
     """True if there is no estimate because the spending began or surged too recently."""
 
 
+class EventOutcome(Enum):
+    """What has become of an event that matches one of a service's schedules."""
+
+    ACTED = "acted"
+    """Its results have been delivered, or it has completed a workflow without consumers."""
+    NOT_NEEDED = "not_needed"
+    """A certified result or the chain says that it needs no action."""
+    IN_PROGRESS = "in_progress"
+    """It awaits a start, a result or a delivery, and can still act without its author."""
+    LOST = "lost"
+    """Some of its work will not be done unless its author acts."""
+    DISMISSED = "dismissed"
+    """Its author has given it up."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceEvent:
+    """One event's entry in a service's account."""
+
+    outcome: EventOutcome
+    transaction_hash: bytes
+    block: int
+    log_index: int
+    """The log's zero-based index within its block."""
+    index: int | None = None
+    """The log's zero-based index within its transaction, or None if that has not been read."""
+    executions: tuple[ExecutionId, ...] = ()
+    """Its executions, oldest first."""
+    reason: Reason | None = None
+    """Why it is lost, or what delays it."""
+    detail: str = ""
+    retry_command: str = ""
+    """The command that serves a lost event, or "" if there is none."""
+    dismiss_command: str = ""
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the event's object in `hourglass status --check -o json`."""
+        return {
+            "outcome": self.outcome.value,
+            "transaction": "0x" + self.transaction_hash.hex(),
+            "block": self.block,
+            "index": self.index,
+            "executions": ["0x" + each.hex() for each in self.executions],
+            "reason": self.reason and self.reason.code,
+            "detail": self.detail,
+            "retry": self.retry_command or None,
+            "dismiss": self.dismiss_command or None,
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class EventAccount:
+    """Every event that has matched a service's schedules since a time."""
+
+    since: int
+    entries: tuple[ServiceEvent, ...] = ()
+    """The events, oldest first."""
+    is_complete: bool = True
+    """False if some events could not be read. The service is then not healthy, and a problem states the gap."""
+
+    def with_outcome(self, outcome: EventOutcome) -> tuple[ServiceEvent, ...]:
+        """Return the events that have this outcome, oldest first."""
+        return tuple(each for each in self.entries if each.outcome is outcome)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the count of each outcome, and the events that are lost or in progress."""
+        unsettled = EventOutcome.LOST, EventOutcome.IN_PROGRESS
+        return {
+            "since": self.since,
+            "complete": self.is_complete,
+            **{outcome.value: len(self.with_outcome(outcome)) for outcome in EventOutcome},
+            "unsettled": [each.to_json() for each in self.entries if each.outcome in unsettled],
+        }
+
+
 @dataclass(frozen=True, slots=True)
 class ServiceHealth:
     """The state of one workflow across its versions, schedules and chains. Times are Unix timestamps."""
@@ -96,6 +171,8 @@ class ServiceHealth:
     """The author's ether on all chains, or None if it could not be read in full."""
     notes: tuple[str, ...] = ()
     """Sentences that need no action yet, such as what a contract of an earlier release lacks."""
+    events: EventAccount | None = None
+    """The account of its events, or None if it has no event schedule or the account could not be read."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the object that `hourglass status --check -o json` prints. Amounts are decimal strings."""
@@ -120,6 +197,7 @@ class ServiceHealth:
             ],
             "funds": None if self.funds is None else [_funds_to_json(each) for each in self.funds],
             "notes": list(self.notes),
+            "events": self.events and self.events.to_json(),
         }
 
 
