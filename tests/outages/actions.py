@@ -1,0 +1,53 @@
+"""What the operators, the aggregators' owners and the author do."""
+
+from contextlib import asynccontextmanager
+
+from life.launch import MINUTE
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.executions.retries import as_retry_of
+from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
+from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.workflow.starting_event import decode_event_payload
+
+LONG_REBOOT_S = 90
+"""A reboot after which an operator's journal counts as having a gap."""
+
+
+@asynccontextmanager
+async def stopped(machines):
+    for machine in machines:
+        await machine.stop()
+    yield
+    for machine in machines:
+        machine.start()
+        machine.world.wake_at(machine.world.chain.next_slot)
+
+
+async def reboot_together(world, machines, down_s=20):
+    async with stopped(machines):
+        await world.sleep(down_s)
+    await world.stay_awake(MINUTE)
+
+
+async def reboot_in_turn(world, machines, down_s=20):
+    for machine in machines:
+        await reboot_together(world, [machine], down_s)
+
+
+@asynccontextmanager
+async def without_money(world):
+    wei = world.author.account.balance
+    world.author.withdraw()
+    yield
+    world.author.top_up(wei)
+
+
+def retry(world, execution):
+    """Send the transaction of `hourglass workflow retry`."""
+    if any(phase.completed for phase in execution.phases.values()):
+        event = as_retry_of(execution.execution_id, decode_event_payload(execution.payload))
+        data = encode_start(Occurrence(execution.initiator, 0, event))
+    else:
+        data = encode_restart(execution.execution_id)
+    world.author._send(CallContract(execution.initiator, data))
