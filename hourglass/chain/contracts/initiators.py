@@ -6,9 +6,11 @@ from typing import Protocol
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.executions.retries import VersionPhase, read_consumed
+from hourglass.chain.executions.past_consumers import NamedConsumer, to_address
+from hourglass.chain.executions.retries import VersionPhase, call_at_head, read_consumed, require_word
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
@@ -25,6 +27,10 @@ class TrustedStarters(Protocol):
 
     async def is_sponsored_starter(self, creator: Address, starter: Address) -> bool:
         """Return True if the creator has authorized `starter` to start executions."""
+        ...
+
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
+        """Return the execution's sequence number."""
         ...
 
 
@@ -79,6 +85,37 @@ class EvmInitiators:
         if self.deliveries is None:
             raise ChainError(Reason.STARTERS_UNKNOWN, "A retry cannot be checked without `chain.deliveries`.")
         return await read_consumed(self.chain, self.deliveries.address, None, phases)
+
+    @property
+    def deliveries_address(self) -> Address:
+        """The address of the `Deliveries` contract."""
+        return self._require_deliveries().address
+
+    async def read_named_consumers(self, phases: Sequence[VersionPhase]) -> dict[VersionPhase, NamedConsumer]:
+        """Return the entries of those phases that have ever had a consumer on the source chain."""
+        encode, address = load_contract("Deliveries").encode_call, self.deliveries_address
+        calls = [encode(view, *phase) for phase in phases for view in ("consumerOf", "namedAt")]
+        answers = await call_at_head(self.chain, address, calls)
+        return {
+            phase: NamedConsumer(to_address(consumer), int.from_bytes(named_at))
+            for phase, consumer, named_at in zip(phases, answers[::2], answers[1::2], strict=True)
+            if any(named_at)
+        }
+
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
+        """Return the execution's sequence number."""
+        return await self._require_deliveries().get_execution_number(execution_id)
+
+    async def is_delivered_at(self, phase: VersionPhase, number: int, block: Block) -> bool:
+        """Return True if the phase's result in the execution with this number was delivered by the end of a block."""
+        call = load_contract("Deliveries").encode_call("isDelivered", *phase, number)
+        answer = await self.chain.call_at_block(self.deliveries_address, call, block)
+        return any(require_word(answer, self.deliveries_address))
+
+    def _require_deliveries(self) -> TrustedStarters:
+        if self.deliveries is None:
+            raise ChainError(Reason.STARTERS_UNKNOWN, "A retry cannot be checked without `chain.deliveries`.")
+        return self.deliveries
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.resuming import ResumeAccounts
 from hourglass.chain.executions.retries import Repetition, VersionPhase, find_repetition
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain, ExecutionView
@@ -41,7 +42,7 @@ authorized, because operators checked each of them before they signed its result
 """
 
 
-class Accounts(Protocol):
+class Accounts(ResumeAccounts, Protocol):
     """On-chain relations between the accounts that start executions. Every method may raise ChainError."""
 
     async def owner_of(self, account: Address) -> Address:

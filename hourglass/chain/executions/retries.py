@@ -125,18 +125,31 @@ async def read_consumed(
             2,
             [load_contract("Reports").encode_call("consumerOf", *place, chain_id) for place in phases],
         )
-    head, outcomes = await chain.head(), list[CallOutcome | None]()
-    while rest := data[len(outcomes) :]:
-        outcomes += await chain.call_batch([(address, call) for call in rest], head)
-    for phase, call, outcome in zip(phases, data, outcomes, strict=True):
-        answer = (
-            outcome.data
-            if outcome and not outcome.has_reverted
-            else await chain.call_at_block(address, call, head)
-        )
+    for phase, answer in zip(phases, await call_at_head(chain, address, data), strict=True):
         if answer[word * WORD_BYTES :][:WORD_BYTES] != bytes(WORD_BYTES):
             return phase
     return None
+
+
+async def call_at_head(chain: Chain, address: Address, calls: Sequence[bytes]) -> list[bytes]:
+    """Call one contract's views at the head block, in as few requests as possible. Raises ChainError."""
+    head, outcomes = await chain.head(), list[CallOutcome | None]()
+    while rest := calls[len(outcomes) :]:
+        outcomes += await chain.call_batch([(address, call) for call in rest], head)
+    answers = [
+        outcome.data
+        if outcome and not outcome.has_reverted
+        else await chain.call_at_block(address, call, head)
+        for call, outcome in zip(calls, outcomes, strict=True)
+    ]
+    return [require_word(answer, address) for answer in answers]
+
+
+def require_word(answer: bytes, address: Address) -> bytes:
+    """Return a view's answer. Raises ChainError if it is empty, which must not pass for zero."""
+    if len(answer) < WORD_BYTES:
+        raise ChainError(Reason.CONTRACT_MISSING, f"{address} has returned {len(answer)} bytes for a view.")
+    return answer
 
 
 async def objection_to_retry(

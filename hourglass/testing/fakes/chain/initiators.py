@@ -3,9 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from hourglass.chain.executions.past_consumers import NamedConsumer
 from hourglass.chain.executions.retries import VersionPhase
 from hourglass.chain.fees.pools import DAY_S
+from hourglass.chain.port import Block
 from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
@@ -42,6 +45,29 @@ class MemoryInitiators:
     async def find_consumed(self, phases: Sequence[VersionPhase]) -> VersionPhase | None:
         """Return one of the phases that has ever had a consumer on the source chain, or None."""
         return next((each for each in phases if each in self.chain.visible_state.consumer_set_at), None)
+
+    @property
+    def deliveries_address(self) -> Address:
+        """The address of the fake `Deliveries` contract."""
+        return DELIVERIES
+
+    async def read_named_consumers(self, phases: Sequence[VersionPhase]) -> dict[VersionPhase, NamedConsumer]:
+        """Return the entries of those phases that have ever had a consumer on the source chain."""
+        state, named = (await self.chain.visible_head_with_state()).state, {}
+        for phase in filter(state.consumer_set_at.__contains__, phases):
+            consumer = state.consumers.get(phase)
+            account = ZERO_ADDRESS if consumer is None else consumer.account
+            named[phase] = NamedConsumer(account, state.consumer_set_at[phase])
+        return named
+
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
+        """Return the execution's sequence number."""
+        return await MemoryDeliveries(self.chain).get_execution_number(execution_id)
+
+    async def is_delivered_at(self, phase: VersionPhase, number: int, block: Block) -> bool:
+        """Return True if the phase's result in the execution with this number was delivered by the end of a block."""
+        await self.chain.before("call_at")
+        return (*phase, number) in self.chain._require_block(block).state.delivered
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""

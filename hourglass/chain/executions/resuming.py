@@ -1,0 +1,339 @@
+"""Decides whether a retry may continue an event whose earlier executions have results.
+
+Operators apply these rules before they sign, so that no key can repeat an action. Aggregators, `status` and
+`workflow retry` apply them to predict the operators' verdict.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow, versions_back_from
+from hourglass.chain.executions.past_consumers import DeliveryRecords, PastConsumers, find_forwarders
+from hourglass.chain.executions.past_trust import find_untrusted, may_accept, read_policy
+from hourglass.chain.executions.results import read_final_phases, read_phase_result
+from hourglass.chain.executions.resume_plan import Objection as Objection
+from hourglass.chain.executions.resume_plan import (
+    PastExecution,
+    PastResult,
+    ResultKey,
+    ResumePlan,
+    RetryStart,
+    plan_resume,
+    primary_of,
+)
+from hourglass.chain.executions.retries import MAX_VERSIONS, VersionPhase, read_consumed
+from hourglass.chain.port import Block, Chain, ExecutionView
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.call_marks import is_marked, returns_calls
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution.recovery import MAX_AUTOMATIC_RESUMES
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
+
+MAX_CACHED = 128
+"""Maximum number of retries whose plan is cached. A plan holds the results of all earlier executions."""
+
+
+class ResumeAccounts(DeliveryRecords, Protocol):
+    """The facts about schedules and deliveries that a retry depends on. Every method may raise ChainError."""
+
+    async def owner_of(self, account: Address) -> Address:
+        """Return a schedule's owner, or the account itself if it is not a schedule."""
+        ...
+
+    async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
+        """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Resume:
+    """A retry's plan, with the executions from which it follows."""
+
+    plan: ResumePlan
+    executions: Sequence[PastExecution]
+
+    @property
+    def has_calls(self) -> bool:
+        """True if an earlier execution has returned calls."""
+        return any(result.has_calls for each in self.executions for result in each.list_results())
+
+
+async def objection_to_automatic_resume(
+    chain: Chain, executions: Sequence[ExecutionView], accounts: ResumeAccounts
+) -> Objection | None:
+    """Return why operators would refuse an aggregator's retry now, or None. Raises ChainError.
+
+    `executions` are the event's executions that have results, oldest first. The event's age and its dismissal are left
+    to `find_need`. An objection to any version since the last execution's is final, because the author may have served
+    the event by hand while that version was the latest.
+    """
+    resumes, head = Resumes(chain, accounts), await chain.head()
+    own = await fetch_execution_workflow(chain, executions[-1].execution_id)
+    latest = await chain.latest_workflow(own.creator, own.definition.name) or own
+    if latest.version - own.version >= MAX_VERSIONS_SINCE_EVENT:
+        return Objection(f"The workflow has had {MAX_VERSIONS_SINCE_EVENT} versions since the execution.")
+    waiting = None
+    async for version in versions_back_from(chain, latest, max(0, latest.version - own.version) + 1):
+        verdict = await resumes.judge(executions, version, RetryStart(head.timestamp, False), head)
+        if isinstance(verdict, Objection) and verdict.is_final:
+            return verdict
+        if isinstance(verdict, Objection) and version is latest:
+            waiting = verdict
+    return waiting
+
+
+@dataclass(slots=True)
+class Resumes:
+    """Judges retries, and caches the facts that are final. Every coroutine may raise ChainError."""
+
+    chain: Chain
+    accounts: ResumeAccounts
+    _consumers: PastConsumers = field(init=False)
+    _plans: BoundedCache[object, Resume | Objection] = field(default_factory=lambda: BoundedCache(MAX_CACHED))
+    _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_CACHED))
+
+    def __post_init__(self) -> None:
+        self._consumers = PastConsumers(self.chain, self.accounts)
+
+    async def judge(
+        self,
+        executions: Sequence[ExecutionView],
+        version: RegisteredWorkflow,
+        start: RetryStart,
+        head: Block,
+    ) -> Resume | Objection:
+        """Return what a retry keeps, or why it must not run.
+
+        Args:
+            executions: The executions that the retry follows, oldest first.
+            version: The retry's version.
+            start: The retry's start. Whoever is not the schedule's owner must be a listed aggregator.
+            head: The latest block.
+        """
+        if running := [each for each in executions if each.status is ExecutionStatus.RUNNING]:
+            label = f"0x{running[0].execution_id.hex()}"
+            remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
+            return Objection(f"Execution {label} of the event is still running.", False, remedy)
+        if version.version > MAX_VERSIONS:
+            return Objection(f"No version after {MAX_VERSIONS} continues an execution.")
+        if not start.is_by_owner and (objection := await self._object_to_aggregator(executions, version)):
+            return objection
+        key = tuple((each.execution_id, each.status, each.resolved) for each in executions), start
+        if (resume := self._plans.get((key, version.workflow_id, version.definition_hash))) is None:
+            resume = await self._read_plan(executions, version, start, head)
+            self._plans.put_most_recent((key, version.workflow_id, version.definition_hash), resume)
+        if isinstance(resume, Objection):
+            return resume
+        versions = [each async for each in versions_back_from(self.chain, version, MAX_VERSIONS)]
+        return (
+            await self._object_to_consumers(resume, versions)
+            or await self._object_to_definitions(resume, versions, head)
+            or await self._object_to_undelivered(resume.plan, head)
+            or resume
+        )
+
+    async def _object_to_aggregator(
+        self, executions: Sequence[ExecutionView], version: RegisteredWorkflow
+    ) -> Objection | None:
+        last = executions[-1]
+        earlier = await fetch_execution_workflow(self.chain, last.execution_id)
+        if last.status is ExecutionStatus.CANCELLED:
+            cause = "was cancelled"
+        elif not is_marked(earlier.definition) or not is_marked(version.definition):
+            cause = "has a version that lacks `rules: 2` or returns no calls"
+        elif len(executions) > MAX_AUTOMATIC_RESUMES:
+            cause = f"follows {MAX_AUTOMATIC_RESUMES} retries"
+        else:
+            return None
+        label = f"0x{last.execution_id.hex()}"
+        detail = f"Execution {label} {cause}, so only the schedule's owner may retry it."
+        return Objection(detail, remedy=f"As the schedule's owner, run `hourglass workflow retry {label}`.")
+
+    async def _read_plan(
+        self, views: Sequence[ExecutionView], version: RegisteredWorkflow, start: RetryStart, head: Block
+    ) -> Resume | Objection:
+        if head.timestamp < start.time:
+            raise ChainError(Reason.ENDPOINT_LAGS, "The endpoint's head block precedes the retry's start.")
+        executions, schedule = (
+            [await read_past_execution(self.chain, view) for view in views],
+            views[-1].initiator,
+        )
+        for execution in executions:
+            # Without a result it can also be restarted, and another schedule can retry its own executions too.
+            if execution.view.initiator != schedule or not execution.results:
+                return Objection(f"{execution.label} has no result, or another schedule.")
+        starts = [*[await self._read_start(view) for view in views[1:]], start]
+        owner_time = max((each.time for each in starts if each.is_by_owner), default=0)
+        undelivered = set[ResultKey]()
+        for result in (result for each in executions for result in each.list_results()):
+            if await self._has_expired_undelivered(result, owner_time, head):
+                undelivered.add(result.key)
+        # No earlier verdict is relied on, because the creator can register a version whose quorum checks nothing.
+        plan = plan_resume(executions, starts, version, undelivered)
+        return plan if isinstance(plan, Objection) else Resume(plan, executions)
+
+    async def _read_start(self, retry: ExecutionView) -> RetryStart:
+        event, schedule = decode_event_payload(retry.payload), retry.initiator
+        starter = event and await self.accounts.event_starter(schedule, event)
+        return RetryStart(retry.started_at, starter == await self.accounts.owner_of(schedule))
+
+    async def _has_expired_undelivered(self, result: PastResult, time: int, head: Block) -> bool:
+        """Return True if calls can never act. `head` is at `time` or later, so no delivery can follow it."""
+        expires_at = result.expires_at
+        if expires_at is None or expires_at >= time or not result.acts_on(self.chain.chain_id):
+            return False
+        return not await self._is_delivered(result, head)
+
+    async def _is_delivered(self, result: PastResult, head: Block) -> bool:
+        execution_id = result.key[0]
+        if (number := self._numbers.get(execution_id)) is None:
+            number = self._numbers[execution_id] = await self.accounts.get_execution_number(execution_id)
+        phase = result.execution.workflow.workflow_id, result.index
+        return await self.accounts.is_delivered_at(phase, number, head)
+
+    async def _object_to_consumers(
+        self, resume: Resume, versions: Sequence[RegisteredWorkflow]
+    ) -> Objection | None:
+        """Object if a consumer could act on a phase's result a second time. Only a forwarder ignores an empty one."""
+        places = list_places(resume.executions, versions, resume.plan)
+        phases = list(dict.fromkeys(phase for phase, _ in places))
+        consumers = await self._consumers.find({each.workflow_id: each for each in versions}, phases)
+        forwarders = await find_forwarders(self.chain, sorted(set[Address]().union(*consumers.values())))
+        for phase, result in places:
+            if phase in consumers and (result.signed or not set() < consumers[phase] <= forwarders):
+                return _consumed_objection(result)
+        served = {result.name for phase, result in places if phase in consumers}
+        if unserved := set(resume.plan.expired) - served:
+            # Its forwarder may use a `Deliveries` contract that this node does not read.
+            return Objection(
+                f"Phase {min(unserved)!r} has had no consumer that shows its calls as undelivered."
+            )
+        return None
+
+    async def _object_to_definitions(
+        self, resume: Resume, versions: Sequence[RegisteredWorkflow], head: Block
+    ) -> Objection | None:
+        """Object if results are kept from a definition that the policy of any consumer, past or present, rejects."""
+        if not (foreign := resume.plan.list_foreign_executions()):
+            return None
+        phases = [
+            (version.workflow_id, PhaseIndex(index))
+            for version in versions
+            for index in range(len(version.definition.phases))
+        ]
+        consumers = await self._consumers.find({each.workflow_id: each for each in versions}, phases)
+        accounts = sorted(set[Address]().union(*consumers.values()))
+        policies = {
+            policy for account in accounts if (policy := await read_policy(self.chain, account, head))
+        }
+        schedule, own = resume.executions[-1].view.initiator, resume.plan.workflow.definition_hash
+        for policy in sorted(policies):
+            untrusted = await find_untrusted(self.chain, policy, foreign, head)
+            if untrusted and await may_accept(self.chain, policy, schedule, own, head):
+                return untrusted_objection(untrusted, policy)
+        return None
+
+    async def _object_to_undelivered(self, plan: ResumePlan, head: Block) -> Objection | None:
+        """Object while the delivery of an empty result would end a wait for calls that have not acted."""
+        waiting = None
+        for result in plan.list_awaited_calls(self.chain.chain_id):
+            if await self._is_delivered(result, head):
+                continue
+            label = f"0x{result.key[0].hex()}"
+            subject = f"A later phase waits for the calls of phase {result.name!r} in execution {label}"
+            if result.expires_at is not None and result.expires_at < head.timestamp:
+                return Objection(f"{subject}, which have expired undelivered.")
+            remedy = f"Retry once they are delivered. `hourglass why {label}` shows what holds them up."
+            waiting = waiting or Objection(f"{subject}, which are not delivered yet.", False, remedy)
+        return waiting
+
+
+async def read_past_execution(chain: Chain, view: ExecutionView) -> PastExecution:
+    """Read an execution's phases and results. Raises ChainError."""
+    workflow, phases = (
+        await fetch_execution_workflow(chain, view.execution_id),
+        await read_final_phases(chain, view),
+    )
+    results = {}
+    for index, phase in phases.items():
+        if phase.status is PhaseStatus.COMPLETED:
+            if (result := await read_phase_result(chain, view.execution_id, index, phase)) is None:
+                detail = f"The endpoint lacks the result of phase {index} in execution 0x{view.execution_id.hex()}."
+                raise ChainError(Reason.ENDPOINT_REFUSED, detail)
+            results[index] = result
+    return PastExecution(view, workflow, phases, results)
+
+
+def list_places(
+    executions: Iterable[PastExecution],
+    versions: Sequence[RegisteredWorkflow],
+    plan: ResumePlan | None = None,
+) -> list[tuple[VersionPhase, PastResult]]:
+    """Pair each earlier result with the phases whose consumers may accept it, in its version and all earlier ones.
+
+    A phase is recognized by its name or, once that name is gone, by its index, which a guarded consumer pins. A kept
+    result may be signed for any phase of its chain of fallbacks, so their consumers count too.
+    """
+    places = list[tuple[VersionPhase, PastResult]]()
+    for execution in executions:
+        definition = execution.workflow.definition
+        names = [phase.name for phase in definition.phases]
+        for result in execution.list_results():
+            is_kept = plan is not None and result.name in plan.kept
+            chain = definition.fallback_chain(primary_of(definition, result.index))
+            members = chain if is_kept else (result.index,)
+            places += (
+                ((version.workflow_id, PhaseIndex(position)), result)
+                for version in versions
+                if version.version <= execution.workflow.version
+                for position, old in enumerate(version.definition.phases)
+                if (names.index(old.name) if old.name in names else position) in members
+            )
+    return places
+
+
+async def objection_on_destination(
+    chain: Chain, executions: Sequence[ExecutionView], reports: Address, chain_id: int
+) -> Objection | None:
+    """Return why a destination chain must get no result of the retry that follows these executions, or None.
+
+    Its consumers cannot be read from here, so only a phase that returns calls may have had one. Raises ChainError.
+    """
+    past = [await read_past_execution(chain, view) for view in executions]
+    versions = [each async for each in versions_back_from(chain, past[-1].workflow, MAX_VERSIONS)]
+    is_calls = _recognize_calls(past)
+    places = {phase: result for phase, result in list_places(past, versions) if not is_calls(result)}
+    consumed = await read_consumed(chain, reports, chain_id, list(places)) if places else None
+    return None if consumed is None else _consumed_objection(places[consumed])
+
+
+def untrusted_objection(execution: PastExecution, policy: Address) -> Objection:
+    """Return the objection to results that are kept from a definition which a policy rejects."""
+    return Objection(
+        f"{execution.label} has results to keep, but policy {policy} has not trusted its definition "
+        f"0x{execution.workflow.definition_hash.hex()}, or has revoked it."
+    )
+
+
+def _recognize_calls(executions: Iterable[PastExecution]) -> Callable[[PastResult], bool]:
+    """Return a test for results that are calls, or the empty result of a phase that is known to return calls."""
+    names = {result.name for each in executions for result in each.list_results() if result.has_calls}
+
+    def is_calls(result: PastResult) -> bool:
+        phase = result.execution.workflow.definition.phases[result.index]
+        return not result.signed and (result.name in names or returns_calls(phase))
+
+    return is_calls
+
+
+def _consumed_objection(result: PastResult) -> Objection:
+    return Objection(
+        f"{result.execution.label} has a result of phase {result.name!r}, which has had a consumer that is not a "
+        "forwarder of calls. That consumer could act twice."
+    )
