@@ -8,10 +8,12 @@ from dataclasses import dataclass, field
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.extensions.fees.records import GROWING, FeeRecords, PoolRecord
-from aggregator.extensions.fees.signers import find_phase_participants
+from aggregator.extensions.fees.returns import Returns
+from aggregator.extensions.fees.signers import find_phase_participants, find_returning_operators
 from aggregator.extensions.fees.stream_record import StreamRecord
 from aggregator.session_driver import SessionDependencies
 from hourglass.certificate.certificates import EcdsaOperatorTable
+from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import Member
 from hourglass.chain.fees.pools import DAY_S, Pool, PoolTable, StreamId
 from hourglass.chain.fees.vault_reader import VaultEvent
@@ -54,6 +56,7 @@ class Attendance:
     _sightings: BoundedCache[ResultKey, Sighting] = field(
         default_factory=lambda: BoundedCache(MAX_UNCOUNTED_RESULTS)
     )
+    _returns: Returns = field(default_factory=Returns)
     _latest_phase_fee: int = 0
     """The fee of the latest phase that this node led. A pricer's fees are not in the terms."""
 
@@ -85,7 +88,11 @@ class Attendance:
     ) -> None:
         """Add the events of whole blocks to the tallies. A ChainError leaves the tallies as they were."""
         uncertified = await self._find_uncertified(events, tables)
-        absent = {key: await self._find_absent(key) for key in uncertified}
+        absent = {}
+        for event in (event for event in events if event.name == "ResultPaid"):
+            key = _key_of(event)
+            await self._record_signers(tables.get(event.fields["pool"]), uncertified[key])
+            absent[key] = await self._find_absent(key, now)
         attempts = sorted(self.records.streams.values(), key=lambda record: record.attempt)
         streams = {(record.execution, record.phase): record for record in attempts}
         for event in events:
@@ -158,17 +165,36 @@ class Attendance:
         return non_signers
 
     async def _find_ecdsa_non_signers(self, table: PoolTable, keys: set[Address]) -> Sequence[int]:
-        try:
-            members = await self.chain.operator_table(table.operator_set_id, table.reference_timestamp)
-        except ChainError as error:
-            if error.reason in RETRYABLE_RPC_REASONS:
-                raise
-            return ()
+        members = await self._read_table(table)
         if not isinstance(members, EcdsaOperatorTable):
             return ()
         return [index for index, operator in enumerate(members.operators) if operator.key not in keys]
 
-    async def _find_absent(self, key: ResultKey) -> set[int] | None:
+    async def _read_table(self, table: PoolTable) -> AnyTable | None:
+        try:
+            return await self.chain.operator_table(table.operator_set_id, table.reference_timestamp)
+        except ChainError as error:
+            if error.reason in RETRYABLE_RPC_REASONS:
+                raise
+            return None
+
+    async def _record_signers(self, table: PoolTable | None, uncertified: Sequence[int]) -> None:
+        if self._returns.has_claims and table is not None and (members := await self._read_table(table)):
+            operators: Sequence[Member] = members.operators
+            lacking = set(uncertified)
+            self._returns.add_signers(
+                operator.address for index, operator in enumerate(operators) if index not in lacking
+            )
+
+    async def _find_excused(self, session: PhaseSession, now: int) -> set[Address]:
+        """Return the operators that could not sign the phase, because they have returned from a downtime."""
+        if not (claiming := find_returning_operators(session)):
+            return set()
+        execution = await self.chain.execution(session.terms.slot.execution_id)
+        started_at = session.terms.started_at if execution is None else execution.started_at
+        return {operator for operator in claiming if self._returns.judge_claim(operator, started_at, now)}
+
+    async def _find_absent(self, key: ResultKey, now: int) -> set[int] | None:
         """Return the table indices that took no part in an ordinary phase, or None if this node cannot tell."""
         seen = self._sightings.get(key)
         if seen is None or seen.session is None or seen.session.terms.phase.is_stream:
@@ -176,6 +202,9 @@ class Attendance:
         present = await find_phase_participants(self.dependencies, seen.session)
         if present is None:
             return None
+        # An ECDSA certificate has a bare quorum, so it does not show every signer.
+        self._returns.add_signers(present & seen.session.signers())
+        present |= await self._find_excused(seen.session, now)
         operators: Sequence[Member] = seen.session.terms.table.operators
         return {index for index, operator in enumerate(operators) if operator.address not in present}
 

@@ -50,6 +50,13 @@ async def find_phase_participants(
     return {*decision.signers, *valid, *excused, *in_other_round}
 
 
+def find_returning_operators(session: PhaseSession) -> set[Address]:
+    """Return the operators that claim that their journal may lack a conflicting signature for the phase."""
+    responses = session.collections.get(WHOLE_PHASE)
+    rejections = {} if responses is None else responses.rejections
+    return {operator for operator, reason in rejections.items() if reason is Reason.BELOW_WATERMARK}
+
+
 async def _verify(
     dependencies: SessionDependencies,
     terms: AttemptContext,

@@ -223,9 +223,11 @@ class Scene:
         absent: Collection[int] = (),
         overtaken: Collection[int] = (),
         forged: Collection[int] = (),
+        returning: Collection[int] = (),
+        started: AttemptContext | None = None,
     ) -> None:
         """Run a phase whose responses only the leader sees. Those outside the quorum come after the certificate."""
-        terms = await self.start(TASK)
+        terms = started or await self.start(TASK)
         decision, messages = decide(terms, 0, b"done")
         session = leader.sessions[terms.slot.execution_id] = PhaseSession(terms)
         opening = [SessionOpened(), ChainTimeAdvanced(terms.started_at)]
@@ -234,10 +236,9 @@ class Scene:
             CertificateVerified(decision.slot, decision.digest, decision.certificate, decision.signers), 1.0
         )
         for index in set(ALL_OPERATORS).difference(QUORUM, absent):
-            if index in overtaken:
-                refusal = Refusal(
-                    terms.slot, terms.operator_set, OPERATORS[index], Reason.PHASE_NOT_OPEN.code, ""
-                )
+            if index in overtaken or index in returning:
+                reason = Reason.PHASE_NOT_OPEN if index in overtaken else Reason.BELOW_WATERMARK
+                refusal = Refusal(terms.slot, terms.operator_set, OPERATORS[index], reason.code, "")
                 session.receive(RefusalReceived(refusal), 2.0)
             else:
                 signature = messages[QUORUM[0] if index in forged else index].signature

@@ -40,7 +40,7 @@ from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultEvent
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, WEIGHTS
+from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, WEIGHTS, build_phase_definition
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -49,6 +49,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.streams.latest import Latest, encode_stream_result
 
 CHEAP_TICKS = replace(TERMS, tick_fee=10**9)
+LONG_TASK = WorkflowDefinition("vote", (build_phase_definition("count", timeout_s=DAY_S),))
 IN_PROPORTION = pytest.approx([weight / WEIGHTS[-1] for weight in WEIGHTS])
 
 
@@ -268,6 +269,44 @@ async def test_operators_that_missed_every_certificate_but_took_part_need_no_rep
         assert scene.sent == ["PayOut"]
         assert await relative_pay(scene) == IN_PROPORTION
         assert await scene.events("AbsencesReported") == []
+
+
+@on_virtual_time
+async def test_a_returning_operator_is_excused_from_every_execution_that_began_before_its_return() -> None:
+    async with network() as scene:
+        await scene.nodes[1].stop()
+        for terms in [await scene.start(LONG_TASK) for _ in range(2)]:
+            await scene.run_task(scene.nodes[0], returning={0}, started=terms)
+            await scene.advance(HOUR_S)
+        await scene.advance(WEEK_S)
+        assert await relative_pay(scene) == IN_PROPORTION
+
+
+@pytest.mark.parametrize(("second", "paid"), [("returning", 1 / 4), ("overtaken", 2 / 4), ("signed", 3 / 4)])
+@on_virtual_time
+async def test_only_a_signature_renews_the_excuse_of_a_returning_operator(second: str, paid: float) -> None:
+    async with network() as scene:
+        await scene.nodes[1].stop()
+        for response in ("returning", second, "returning", "returning"):
+            await scene.run_task(scene.nodes[0], **({} if response == "signed" else {response: {0}}))
+            await scene.advance(HOUR_S)
+        await scene.advance(WEEK_S)
+        assert await relative_pay(scene) == pytest.approx([0.2 * paid, 0.4, 0.6, 0.8, 1])
+
+
+@on_virtual_time
+async def test_a_signature_in_another_aggregators_certificate_renews_the_excuse() -> None:
+    async with network() as scene:
+        watching, other = scene.nodes
+        await other.stop()
+        await scene.run_task(watching, returning={0})
+        await scene.advance(HOUR_S)
+        with patch("support.chain.vault_jobs.QUORUM", tuple(ALL_OPERATORS)):
+            await scene.run_task(other)
+        await scene.advance(HOUR_S)
+        await scene.run_task(watching, returning={0})
+        await scene.advance(WEEK_S)
+        assert await relative_pay(scene) == IN_PROPORTION
 
 
 @pytest.mark.parametrize("fault", ["absent", "forged"])
