@@ -323,9 +323,10 @@ async def quorum_is_lost_for_days(world, random):
 async def operator_is_away_for_weeks(world, random):
     operator = random.choice(world.operators)
     await operator.stop()
-    for _ in range(4):
+    # Each operator table has its own pool, and only the flood's is large enough to be paid.
+    for needs_come in (needs_come_in_a_flood, *[needs_come_in_a_burst] * 3):
         await world.sleep(4 * DAY)
-        await needs_come_in_a_burst(world, random)
+        await needs_come(world, random)
     operator.start()
     await world.sleep(MINUTE)
     await needs_come_in_a_burst(world, random)
