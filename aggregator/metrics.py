@@ -25,6 +25,8 @@ PARTICIPATION_WINDOW = 32
 
 Averaging over several attempts prevents a single missed signature from raising an alert.
 """
+ABSENCE_LIFE_S = 600
+"""Seconds after an operator's latest missed phase for which its absences count. Alerts on them wait five minutes."""
 MAX_WORKFLOW_LABELS, MAX_OPERATOR_LABELS = 32, 256
 """Maximum numbers of workflows and operators that the stream metrics name."""
 
@@ -112,7 +114,8 @@ PARTICIPATION = define_metric(
     f"{PARTICIPATION_WINDOW} "
     f"phases with any signature in each of the operator's sets, and needs at least {MIN_PHASE_SAMPLES}. "
     "Operators that left "
-    "the set are omitted, as are speculative phases that the operator could not sign.",
+    "the set are omitted, as are speculative phases that the operator could not sign. "
+    f"Phases that an operator missed are omitted once it has missed none for {ABSENCE_LIFE_S // 60} minutes.",
     "operator",
 )
 STAKE = define_metric(

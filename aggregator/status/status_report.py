@@ -22,6 +22,7 @@ from aggregator.evidence.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStor
 from aggregator.extension import Extension
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import (
+    ABSENCE_LIFE_S,
     EVIDENCE,
     EVIDENCE_AT,
     FOLLOWED_BLOCK,
@@ -369,7 +370,7 @@ def participation_metrics(closed: Iterable[SessionDriver]) -> Iterator[Family | 
     thresholds: dict[str, float] = {}
     found = _recent_sessions_by_set(closed)
     members_now = {
-        name: max((recent.terms.table for recent, _ in latest), key=lambda table: table.reference_timestamp)
+        name: max((recent.terms.table for recent, _ in latest), key=_reference_time)
         for name, latest in found.items()
     }
     # Take the smallest sets first, so that a set padded with operators cannot crowd out the others.
@@ -403,14 +404,36 @@ def _recent_sessions_by_set(
     closed: Iterable[SessionDriver],
 ) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
     """Return each operator set's recent sessions with their signers. `closed` must be ordered oldest first."""
-    found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
-        lambda: deque(maxlen=PARTICIPATION_WINDOW)
-    )
-    for session in (attempt.session for attempt in closed):
-        if signers := session.signers():
-            found[str(session.terms.operator_set)].append((session, signers))
+    windows: dict[str, deque[SessionDriver]] = defaultdict(lambda: deque(maxlen=PARTICIPATION_WINDOW))
+    for driver in closed:
+        if driver.session.signers():
+            windows[str(driver.session.terms.operator_set)].append(driver)
+    found = {name: _omit_outdated_absences(window) for name, window in windows.items()}
     # Require several samples, so that one missed phase just after startup does not read as 0% participation.
     return {name: latest for name, latest in found.items() if len(latest) >= MIN_PHASE_SAMPLES}
+
+
+def _omit_outdated_absences(
+    drivers: Iterable[SessionDriver],
+) -> list[tuple[PhaseSession, frozenset[Address]]]:
+    """Return the sessions with their signers, without those that lack an operator which may have returned since.
+
+    An operator's earlier absences count again as soon as it misses another phase.
+    """
+    samples: list[tuple[PhaseSession, frozenset[Address], frozenset[Address]]] = []
+    still_absent: set[Address] = set()
+    for driver in drivers:
+        signers = driver.session.signers()
+        absent = driver.session.expected_signers() - signers
+        samples.append((driver.session, signers, absent))
+        if driver.seconds_since_close <= ABSENCE_LIFE_S:
+            still_absent |= absent
+    members = max((session.terms.table for session, *_ in samples), key=_reference_time).members
+    return [(session, signers) for session, signers, absent in samples if absent & members <= still_absent]
+
+
+def _reference_time(table: AnyTable) -> int:
+    return table.reference_timestamp
 
 
 def operator_table_metrics(known: Iterable[SessionDriver]) -> Iterator[Family]:

@@ -14,7 +14,7 @@ from aggregator.attempt.events import AttestationReceived, RefusalReceived, Sess
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import ResponseTimes, StepTimes
-from aggregator.metrics import MIN_PHASE_SAMPLES, PARTICIPATION_WINDOW
+from aggregator.metrics import ABSENCE_LIFE_S, MIN_PHASE_SAMPLES, PARTICIPATION_WINDOW
 from aggregator.sending.account_balance import AccountBalance
 from aggregator.status.phases_at_risk import open_phase_metrics
 from aggregator.status.status_report import NodeReport, operator_table_metrics, participation_metrics
@@ -124,6 +124,25 @@ def test_single_missed_phase_since_startup_does_not_rate_an_operator() -> None:
         assert not any(told(few).values())
     silent = str(samples.OPERATORS[4])
     assert told([missed, other, other])["operator_participation_ratio"][silent] == pytest.approx(2 / 3)
+
+
+def aged(phases: int, signers: Iterable[int]) -> list[Worked]:
+    driver = worked(table(), signers)
+    driver.seconds_since_close = ABSENCE_LIFE_S + 1
+    return [driver] * phases
+
+
+def test_absences_from_a_rarely_used_set_stop_counting_without_another_phase() -> None:
+    assert not any(told(aged(MIN_PHASE_SAMPLES, (0, 1))).values())
+    shown = told([*aged(MIN_PHASE_SAMPLES, EVERYBODY), *aged(20, (0, 1))])
+    assert set(shown["operator_participation_ratio"].values()) == {1}
+    assert shown["participating_stake_ratio"] == {str(BUSY): 1}
+
+
+def test_old_absences_count_again_only_if_the_operator_misses_another_phase() -> None:
+    earlier, silent = aged(20, (0, 1, 2, 3)), str(samples.OPERATORS[4])
+    assert told([*earlier, worked(table(), (0, 1, 2, 3))])["operator_participation_ratio"][silent] == 0
+    assert silent not in told([*earlier, worked(table(), EVERYBODY)])["operator_participation_ratio"]
 
 
 def test_a_set_that_is_seldom_asked_is_judged_however_busy_another_is() -> None:
