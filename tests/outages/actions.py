@@ -5,9 +5,11 @@ from contextlib import asynccontextmanager
 from life.launch import MINUTE
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.retries import as_retry_of
 from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
 from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.workflow.starting_event import decode_event_payload
 
 LONG_REBOOT_S = 90
@@ -51,3 +53,9 @@ def retry(world, execution):
     else:
         data = encode_restart(execution.execution_id)
     world.author._send(CallContract(execution.initiator, data))
+
+
+def dismiss(world, event):
+    """Send the transaction that dismisses an entry of the account."""
+    starter = dismissal_address(world.author.workflow.name, event.transaction_hash, event.index or 0)
+    world.author._call("Deliveries", DELIVERIES, "setStarter", starter, True)

@@ -118,9 +118,10 @@ class OutageWorld(worlds.World):
 def play(service, script, rules=Rules.CHECKED, operators=1, **options):
     """Launch a service, and return what `script(world)` returns. Fails if a node crashes or signs twice.
 
-    `service` is the name of one of the lives' services, a function that builds a workflow, or a class of service.
+    `service` is the name of one of the lives' services, or a function that builds a workflow.
     `options` are those of `run_world`.
     """
+    service = service if isinstance(service, str) else partial(EventService, service)
     world, outcome = run_script(service, script, rules, operators, **options)
     assert world.crashes == []
     assert world.hub.signed_twice == []
@@ -128,7 +129,7 @@ def play(service, script, rules=Rules.CHECKED, operators=1, **options):
 
 
 def run_script(service, script, rules, operators, **options):
-    """Return the world after the script, and what the script has returned."""
+    """Return the world after the script, and what the script has returned. `service` is a name or a factory."""
     outcomes = []
 
     async def run_after_launch(world):
@@ -143,8 +144,7 @@ def run_script(service, script, rules, operators, **options):
     options.setdefault("trace", print if os.environ.get("TRACE") else None)
     with ExitStack() as stack:
         if not isinstance(service, str):
-            kind = service if isinstance(service, type) else partial(EventService, service)
-            stack.enter_context(patch.dict(worlds.SERVICES, own=kind))
+            stack.enter_context(patch.dict(worlds.SERVICES, own=service))
             stack.enter_context(patch("life.quiet.skippable_s", clock.skippable_s))
             stack.callback(pin_rules, None)
             pin_rules(rules)
