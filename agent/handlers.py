@@ -139,6 +139,14 @@ class Handlers:
         """Return the operator's secrets that the phase's code could have obtained."""
         return KNOWN if snapshot.release is None else self.releases.known_secrets(snapshot.release.creator)
 
+    def require_workflow(self, snapshot: ChainSnapshot) -> None:
+        """Raise HandlerError unless this operator runs the workflow. A kept result is signed without its code."""
+        definition_hash = snapshot.view.definition_hash
+        if snapshot.release is not None:
+            self.releases.require_loaded(snapshot.release, definition_hash)
+        elif not self.performer.runs_definition(definition_hash):
+            raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Definition 0x{definition_hash.hex()}.")
+
     def raise_if_given_up(self, code: Invocation) -> None:
         """Repeat the handler's `PermanentError`, if it has raised one for the same inputs and code."""
         if self._permanent_errors and (known := self._permanent_errors.get(key := self._work_key(code))):

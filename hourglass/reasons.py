@@ -509,9 +509,26 @@ class Reason(Enum):
     )
     EVENT_TOO_OLD = (
         "event_too_old", Fault.USER,
-        "The execution started more than a day after its event, or 15 minutes after a result that a policy guards.",
-        "Consumer contracts would mistake the result for an old event for the latest result.",
-        "The creator can execute the workflow with the same payload. For a guarded result, rerun its workflow.",
+        "The execution started too long after its event.",
+        (
+            "An event starts executions for a day, or for 30 days if its calls are owed or its work is half done. "
+            "After a result that a policy guards, the limit is 15 minutes. Consumer contracts would mistake the "
+            "result for an older event for the latest result."
+        ),
+        (
+            "Within 30 days, the schedule's owner can run `hourglass workflow retry`. Later, the creator can execute "
+            "the workflow with the same payload, which repeats any call that has acted. For a guarded result, rerun "
+            "its workflow."
+        ),
+    )
+    EVENT_DISMISSED = (
+        "event_dismissed", Fault.NOBODY,
+        "The workflow's creator has dismissed the event.",
+        "Operators sign nothing more for a schedule's execution of such an event, because it may be served by hand.",
+        (
+            "Nothing to do. To run the event after all, check that nobody has served it. `hourglass workflow retry "
+            "EXECUTION` then prints the command that lifts the dismissal."
+        ),
     )
     EVENT_TOO_LONG = (
         "event_too_long", Fault.AUTHOR,
@@ -525,7 +542,10 @@ class Reason(Enum):
     RETRY_REFUSED = (
         "retry_refused", Fault.USER,
         "The execution cannot be retried.",
-        "A retry runs every phase again, so it needs a failed execution of an event in which no phase has acted.",
+        (
+            "A retry keeps the phases whose calls may have acted, with the results that they were decided on, and runs "
+            "the rest. It is refused if something could still act twice, or contradict a kept phase."
+        ),
         (
             "An undelivered result can still act, even after a cancel, so a manual start could act twice. "
             "`hourglass why EXECUTION` shows what has acted, and how to replace a call that reverts."

@@ -130,6 +130,10 @@ class GrpcPerformer(BuiltinReducers):
         """True if at least one task request is in flight."""
         return self._calls_in_flight > 0
 
+    def runs_definition(self, definition_hash: bytes) -> bool:
+        """Return True, because a gRPC performer does not list its workflows."""
+        return True
+
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Execute a task or phase on the performer, and return the encoded result or observation.
 

@@ -181,6 +181,10 @@ class RoutingPerformer:
         """Run the `watch` function on the performer responsible for the phase."""
         return await self._performer_for(work).watch(work, timeout_s)
 
+    def runs_definition(self, definition_hash: bytes) -> bool:
+        """Return the answer of the performer responsible for the definition."""
+        return self._performer_for_definition(definition_hash).runs_definition(definition_hash)
+
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval from the performer responsible for the phase."""
         return self._performer_for_definition(definition).poll_interval_s(definition, phase_index)

@@ -100,6 +100,10 @@ class Performer(Protocol):
         """Run the phase's `watch` function and return its value or approvals, or None if the phase has no `watch`."""
         ...
 
+    def runs_definition(self, definition_hash: bytes) -> bool:
+        """Return False if the performer certainly has no handlers for this definition."""
+        ...
+
     def poll_interval_s(self, definition_hash: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
         ...

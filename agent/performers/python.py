@@ -194,6 +194,10 @@ class PythonPerformer:
             raise _invalid_value("a list")
         return seen
 
+    def runs_definition(self, definition_hash: bytes) -> bool:
+        """Return True if a loaded workflow compiles to the definition."""
+        return self._workflow_indices.get(definition_hash) is not None
+
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval from the loaded workflow, or None."""
         return self._poll_intervals.get((definition, phase_index))

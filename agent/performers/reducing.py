@@ -71,6 +71,10 @@ class BuiltinReducers:
         """Return None, so that the condition is evaluated from chain state and the first dependency's result."""
         return None
 
+    def runs_definition(self, definition_hash: bytes) -> bool:
+        """Return False, because there is no handler."""
+        return False
+
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return None, because only Python workflows specify a polling interval."""
         return None

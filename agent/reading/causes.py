@@ -8,21 +8,15 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
+from agent.reading.retry_checks import RetryChecks
 from agent.rules.checks import Rejection
 from agent.rules.starting_event_checks import StartingEventChecks
 from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.executions.authorization import Authorization
-from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
-from hourglass.chain.executions.retries import (
-    Repetition,
-    completed_phases,
-    find_first_execution,
-    objection_to_age,
-    objection_to_retry,
-    trace_retries,
-)
+from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.chain.executions.retries import Repetition
 from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
@@ -35,7 +29,6 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
     encode_full_event_payload,
-    max_start_delay_s,
     upstream_trust_of,
 )
 
@@ -43,57 +36,6 @@ MAX_EXECUTIONS = 1_024
 """Maximum number of executions whose verified cause is cached. An evicted execution is verified again."""
 
 Head = tuple[BlockNumber, ChainTime]
-
-
-@dataclass(frozen=True, slots=True)
-class RetryChecks:
-    """Extends `StartingEventChecks` to an owner's retry, which is as timely as its event's first execution."""
-
-    events: StartingEventChecks
-    authorization: Authorization
-
-    async def check(
-        self,
-        creator: Address,
-        execution: ExecutionView,
-        event: StartingEvent,
-        at: EventPosition,
-        head: BlockNumber,
-    ) -> Rejection | None:
-        """Return None if the execution may act on the event in its payload. Raises ChainError."""
-        chain, accounts, schedule = self.events.chain, self.authorization.accounts, execution.initiator
-        original, retried = await trace_retries(chain, event)
-        root = retried[-1] if retried else execution
-        rejection = await self.events.check(root.execution_id, original, at.block, head)
-        if rejection is None and not retried:
-            return None
-        age_s = execution.started_at - at.time
-        if rejection and age_s > max_start_delay_s(event.topics, is_owed=True):
-            return rejection  # The age bounds the search for the first execution.
-        if accounts is None:
-            return rejection or Rejection(Reason.STARTERS_UNKNOWN, "The execution is a retry.")
-        owner = await accounts.owner_of(schedule)
-        if not (
-            owner != schedule
-            and await self.authorization.acts_for_creator(creator, schedule)
-            and await accounts.event_starter(schedule, event) == owner
-        ):
-            detail = "Only the owner of a schedule that the creator trusts may start a retry."
-            return rejection or Rejection(Reason.START_UNAUTHORIZED, detail)
-        # No earlier check is relied on, because the creator can register a version whose quorum checks nothing.
-        if objection := await objection_to_retry(chain, retried, accounts.find_consumed):
-            return Rejection(Reason.START_UNAUTHORIZED, objection)
-        for failed in retried:
-            # Without a result it can also be restarted, and another schedule can retry its own executions too.
-            if failed.initiator != schedule or not await completed_phases(chain, failed):
-                detail = f"Execution 0x{failed.execution_id.hex()} has no result, or another schedule."
-                return Rejection(Reason.START_UNAUTHORIZED, detail)
-        first = await find_first_execution(chain, root, original, at)
-        if rejection := await self.events.check(first.execution_id, original, at.block, head):
-            return rejection
-        version = await fetch_execution_workflow(chain, execution.execution_id)
-        detail = await objection_to_age(chain, first, event, age_s, version)
-        return Rejection(Reason.EVENT_TOO_OLD, detail) if detail else None
 
 
 class _Starter(NamedTuple):
@@ -174,10 +116,11 @@ class CauseChecks:
         cause = None if claimed_event is None else await self._find_event(claimed_event, origin)
         if isinstance(cause, Rejection):
             return cause
+        plan = None
         if claimed_event is not None and cause is not None:
-            rejection = await self._timing.check(creator, execution, claimed_event, cause[1], origin.head[0])
-            if rejection is not None:
-                return rejection
+            plan = await self._timing.check(workflow, execution, claimed_event, cause[1], origin.head[0])
+        if isinstance(plan, Rejection):
+            return plan
         event = None if cause is None else cause[0]
         if event is not None and (not started_by_creator or upstream_trust_of(event.topics) is not None):
             upstream = await self.authorization.find_unauthorized_upstream(creator, event)
@@ -196,8 +139,21 @@ class CauseChecks:
             creator, execution
         ):
             return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
+        if not started_by_creator and await self._is_dismissed(workflow, execution, cause[0]):
+            where = f"log {cause[0].index} of transaction 0x{cause[0].transaction_hash.hex()}"
+            return Rejection(Reason.EVENT_DISMISSED, f"The workflow's creator has dismissed {where}.")
         payload = None if cause[0] == claimed_event else encode_full_event_payload(cause[0])
-        return _VerifiedCause(origin.head, VerifiedEvent(payload, cause[1]))
+        return _VerifiedCause(origin.head, VerifiedEvent(payload, cause[1], plan))
+
+    async def _is_dismissed(
+        self, workflow: RegisteredWorkflow, execution: ExecutionView, event: StartingEvent
+    ) -> bool:
+        """Return True if a schedule runs an event that the creator has given up. An account may serve it by hand."""
+        accounts = self.authorization.accounts
+        dismissal = dismissal_address(workflow.definition.name, event.transaction_hash, event.index)
+        if accounts is None or not await accounts.is_trusted(workflow.creator, dismissal):
+            return False
+        return await accounts.event_starter(execution.initiator, event) is not None
 
     async def _verify_starter(self, starter: _Starter, origin: ExecutionOrigin) -> _VerifiedCause | Rejection:
         """Verify the account that started a stream without an event. Its streams share one check per block."""

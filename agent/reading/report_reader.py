@@ -7,7 +7,6 @@ node is needed.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 
 from agent.rules.checks import Rejection, ReportSnapshot
@@ -15,17 +14,18 @@ from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.chain.executions.results import is_completed_by_block, last_final_block
-from hourglass.chain.executions.retries import find_retried, objection_to_retry, read_consumed
+from hourglass.chain.executions.resuming import objection_on_destination
+from hourglass.chain.executions.retries import find_retried
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import BlockNumber, ReferenceTimestamp
+from hourglass.workflow.identifiers import Address, BlockNumber, ReferenceTimestamp
 from messages.types import ReportRequest
 
 CONSUMER, CERTIFIED = 1, 3
 """Field positions in the contract's `Report`."""
-CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 3, 9, 10, 11
+ACCOUNT, CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 0, 3, 9, 10, 11
 """Field positions in the contract's `Consumer` and `CertifiedResult` structs."""
 
 
@@ -51,10 +51,12 @@ class ReportReader:
             return fetched
         report, fields = fetched
         # An operator does not know the destination chains when it signs a retry's phase.
-        retried = await find_retried(self.chain, fields[CERTIFIED][PAYLOAD])
-        find_consumed = partial(read_consumed, self.chain, request.slot.state_machine, request.chain_id)
-        if objection := await objection_to_retry(self.chain, retried, find_consumed):
-            return Rejection(Reason.START_UNAUTHORIZED, objection)
+        if retried := await find_retried(self.chain, fields[CERTIFIED][PAYLOAD]):
+            reports = request.slot.state_machine
+            if objection := await objection_on_destination(
+                self.chain, retried[::-1], reports, request.chain_id
+            ):
+                return Rejection(Reason.START_UNAUTHORIZED, objection.detail)
         required = fields[CONSUMER][CONFIRMATIONS]
         if required or self.confirmations:
             if rejection := await self._check_finality(request, view, required):
@@ -70,6 +72,7 @@ class ReportReader:
             request.execution_id,
             fields[CERTIFIED][PAYLOAD],
             (view.block, view.as_of),
+            (request.chain_id, Address(fields[CONSUMER][ACCOUNT])),
         )
 
     async def _fetch_report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:

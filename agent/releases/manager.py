@@ -246,6 +246,10 @@ class ReleasePerformer:
             work.definition_hash, timeout_s, lambda code, left_s: code.watch(work, left_s)
         )
 
+    def runs_definition(self, definition_hash: bytes) -> bool:
+        """Return True. `Releases.require_loaded` compares a release with a definition."""
+        return True
+
     def poll_interval_s(self, definition_hash: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the condition's polling interval, or None if the release's process is not running."""
         code = self.creator.calls.running_code(self.digest)

@@ -26,6 +26,7 @@ from hourglass.certificate.slots import (
     format_round,
 )
 from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.chain.executions.resume_plan import ResumePlan
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText, hide_paths, redact_for_publication
@@ -79,7 +80,9 @@ PUBLIC_DETAIL_REASONS = frozenset(
         Reason.DELIVERIES_UNKNOWN,
         Reason.HANDLER_WRONG_TYPE,
         Reason.OUTSIDE_TOLERANCE,
+        Reason.EVENT_DISMISSED,
         Reason.RESULT_TOO_LARGE,
+        Reason.RETRY_REFUSED,
         Reason.SECRET_IN_RESULT,
     }
 )
@@ -191,6 +194,13 @@ class ChainSnapshot:
     """False if no phase of the workflow gains from a deferral of speculation."""
     simulated_after: ChainTime | None = field(default=None, compare=False)
     """For a speculative phase, the timestamp of a real block. The view's own timestamp may be of a simulated block."""
+    plan: ResumePlan | None = field(default=None, repr=False, compare=False)
+    """For a retry, what it keeps from earlier executions. Set once the execution's cause has been verified."""
+
+    def find_kept_result(self, index: PhaseIndex) -> bytes | None:
+        """Return the only result that may be signed for a phase that a retry keeps, or None for any other phase."""
+        kept = None if self.plan is None else self.plan.kept_at(index)
+        return None if kept is None else kept.signed
 
     @property
     def head_time(self) -> ChainTime:
@@ -237,6 +247,8 @@ class ReportSnapshot:
     execution_id: ExecutionId
     payload: bytes
     head: tuple[BlockNumber, ChainTime]
+    destination: tuple[int, Address] | None = None
+    """The destination chain's ID and the consumer there."""
 
 
 def reject_unless(holds: bool, reason: Reason, detail: str = "") -> Rejection | None:
@@ -349,6 +361,16 @@ def check_speculation(
     return Rejection(
         Reason.NOT_AHEAD, "The phase's result depends on more than the results of earlier phases."
     )
+
+
+def check_not_barred(index: PhaseIndex, snapshot: ChainSnapshot) -> Rejection | None:
+    """Reject a retry's phase that had no result when a kept phase after it was decided."""
+    if snapshot.plan is None or not snapshot.plan.is_barred(index):
+        return None
+    detail = f"Phase {snapshot.phase.name!r} gets no result, because a kept phase was decided without one."
+    # Aggregators must record the skip of a branch as a decision, and not as a failure that calls for another retry.
+    reason = Reason.CONDITION_UNMET if snapshot.phase.options.skip_if_unmet else Reason.RETRY_REFUSED
+    return Rejection(reason, detail)
 
 
 def check_tick(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:

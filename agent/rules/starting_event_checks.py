@@ -14,6 +14,7 @@ from agent.rules.checks import Rejection
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
 from hourglass.chain.endpoints.provider_errors import is_pruned_state_error
+from hourglass.chain.executions.event_life import read_event_life_s
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
@@ -125,8 +126,10 @@ async def _check_event_age(
     if age_s > limit_s:
         workflow = await chain.workflow(execution.workflow_id)
         is_creators = workflow is not None and workflow.creator == execution.initiator
+        if workflow is not None and not is_creators:
+            limit_s = await read_event_life_s(chain, workflow, event.topics, event_block.timestamp)
         # A trust policy protects against the creator's key too.
-        if not is_creators or upstream_trust_of(event.topics) is not None:
+        if age_s > limit_s and (not is_creators or upstream_trust_of(event.topics) is not None):
             detail = (
                 f"The execution started {age_s} s after block {event_block.number}; the limit is {limit_s} s."
             )

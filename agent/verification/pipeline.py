@@ -22,6 +22,7 @@ from agent.rules.checks import (
     Rejection,
     ReportSnapshot,
     check_chain_and_contract,
+    check_not_barred,
     check_proposal,
     check_report,
     check_request,
@@ -43,12 +44,14 @@ from hourglass.certificate.certification import AnyTable, set_key_of
 from hourglass.certificate.phase_certificates import CertifiedTick
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import TickScope
+from hourglass.chain.executions.resume_plan import ResumePlan
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.speculation import can_run_speculatively
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
+    Address,
     BlockNumber,
     ChainTime,
     ExecutionId,
@@ -102,6 +105,8 @@ class ExecutionOrigin:
     is_stream: bool = False
     release: ReleaseId | None = None
     """The workflow's release, if any. Chain reads count towards the rate limit of that release's creator."""
+    destination: tuple[int, Address] | None = None
+    """For a report, the destination chain's ID and the consumer there."""
 
 
 class SigningIO(Protocol):
@@ -126,6 +131,8 @@ class VerifiedEvent(NamedTuple):
     payload: bytes | None
     """The payload with the full event data, if the on-chain payload contains only its hash or marks a retry."""
     position: EventPosition
+    plan: ResumePlan | None = None
+    """Set if the execution is a retry."""
 
 
 class PipelineIO(Protocol):
@@ -172,7 +179,12 @@ class SigningPermit(Generic[E]):
     async def attest(self, result: bytes, observed: bytes | None = None) -> Attestation | Rejection:
         """Sign the slot's result. In a phase with a tolerance, it must be near `observed`, the operator's own value."""
         assert self._attestation is not None, "the message does not call for a result"
-        if self._reduced_phase and (rejection := check_tolerance(self._reduced_phase, observed, result)):
+        if (kept := _find_kept_result(self.snapshot, self._attestation.slot)) is not None:
+            if result != kept:
+                return Rejection(
+                    Reason.RETRY_REFUSED, "The result differs from the one that the retry keeps."
+                )
+        elif self._reduced_phase and (rejection := check_tolerance(self._reduced_phase, observed, result)):
             return rejection
         return await self._signing.attest(replace(self._attestation, result=result))
 
@@ -246,8 +258,15 @@ async def verify(
     if isinstance(snapshot, ReportSnapshot):
         return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
     if event is not None:
-        snapshot = replace(snapshot, payload=event.payload or snapshot.payload, event_position=event.position)
+        payload = event.payload or snapshot.payload
+        snapshot = replace(snapshot, payload=payload, event_position=event.position, plan=event.plan)
+    if rejection := check_not_barred(slot.phase_index, snapshot):
+        return _as_public(rejection, is_release)
     return _issue_signing_permit(message, snapshot, identity, io.signing)
+
+
+def _find_kept_result(snapshot: ChainSnapshot | ReportSnapshot, slot: Slot) -> bytes | None:
+    return snapshot.find_kept_result(slot.phase_index) if isinstance(snapshot, ChainSnapshot) else None
 
 
 def _as_public(rejection: Rejection, is_release: bool) -> Rejection:
@@ -288,7 +307,13 @@ def _execution_origin(
     slot: ObservationSlot, message: Message, snapshot: ChainSnapshot | ReportSnapshot
 ) -> ExecutionOrigin:
     if isinstance(snapshot, ReportSnapshot):
-        return ExecutionOrigin(slot.kind, snapshot.execution_id, snapshot.head, snapshot.payload)
+        return ExecutionOrigin(
+            slot.kind,
+            snapshot.execution_id,
+            snapshot.head,
+            snapshot.payload,
+            destination=snapshot.destination,
+        )
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
     return origin_of(slot, snapshot, payload)

@@ -50,6 +50,10 @@ class DirectPerformer:
         """Run the phase's `watch` function, which supplies the value for its trigger condition."""
         return await self._run(python_worker.watch, work, timeout_s)
 
+    def runs_definition(self, definition_hash: bytes) -> bool:
+        """Return True if one of the workflows has this definition."""
+        return definition_hash in self.workflows
+
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the phase's polling interval in seconds, or None if it is unset or the workflow is unknown."""
         workflow = self.workflows.get(definition)

@@ -7,7 +7,7 @@ from typing import Protocol
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.past_consumers import NamedConsumer, to_address
-from hourglass.chain.executions.retries import VersionPhase, call_at_head, read_consumed, require_word
+from hourglass.chain.executions.retries import VersionPhase, call_at_head, require_word
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block
@@ -79,12 +79,6 @@ class EvmInitiators:
                 return None
             raise
         return Address.parse(starter)
-
-    async def find_consumed(self, phases: Sequence[VersionPhase]) -> VersionPhase | None:
-        """Return one of the phases that has ever had a consumer on the source chain, or None."""
-        if self.deliveries is None:
-            raise ChainError(Reason.STARTERS_UNKNOWN, "A retry cannot be checked without `chain.deliveries`.")
-        return await read_consumed(self.chain, self.deliveries.address, None, phases)
 
     @property
     def deliveries_address(self) -> Address:

@@ -5,20 +5,22 @@ before they sign. Aggregators apply the same rules so that they do not request, 
 reject.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
-from hourglass.chain.executions.resuming import ResumeAccounts
-from hourglass.chain.executions.retries import Repetition, VersionPhase, find_repetition
+from hourglass.chain.executions.past_trust import find_untrusted
+from hourglass.chain.executions.resuming import ResumeAccounts, read_past_execution
+from hourglass.chain.executions.retries import Repetition, find_repetition, find_retried
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import SKIPPABLE_MARKER
+from hourglass.workflow.call_marks import is_marked
+from hourglass.workflow.definition import SKIPPABLE_MARKER, RegisteredWorkflow
 from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
 from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.starting_event import (
@@ -45,20 +47,8 @@ authorized, because operators checked each of them before they signed its result
 class Accounts(ResumeAccounts, Protocol):
     """On-chain relations between the accounts that start executions. Every method may raise ChainError."""
 
-    async def owner_of(self, account: Address) -> Address:
-        """Return a schedule's owner, or the account itself if it is not a schedule."""
-        ...
-
     async def is_trusted(self, creator: Address, account: Address) -> bool:
         """Return True if the creator has authorized the account with `Deliveries.setStarter`."""
-        ...
-
-    async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
-        """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
-        ...
-
-    async def find_consumed(self, phases: Sequence[VersionPhase]) -> VersionPhase | None:
-        """Return one of the phases that has ever had a consumer on the source chain, or None."""
         ...
 
 
@@ -210,7 +200,23 @@ class Authorization:
             return "was itself started by a workflow's result, through a schedule that names no policy"
         return await objection_to_execution(
             self.chain, trust, upstream, workflow.definition_hash, has_starters
-        )
+        ) or await self._object_to_kept_results(state_machine, trust.policy, upstream, workflow)
+
+    async def _object_to_kept_results(
+        self, state_machine: Address, policy: Address, upstream: ExecutionView, workflow: RegisteredWorkflow
+    ) -> str:
+        """Return the objection to a retry that may have kept results of a definition that the policy rejects, or ""."""
+        machine = self.chain.for_state_machine(state_machine)
+        retried = [
+            await read_past_execution(machine, each) for each in await find_retried(machine, upstream.payload)
+        ]
+        has_calls = any(result.has_calls for each in retried for result in each.list_results())
+        if not retried or not (has_calls or is_marked(workflow.definition)):
+            return ""
+        if untrusted := await find_untrusted(self.chain, policy, retried, await self.chain.head()):
+            definition = f"0x{untrusted.workflow.definition_hash.hex()}"
+            return f"continues an execution of definition {definition}, which policy {policy} has not trusted"
+        return ""
 
     async def _any_acts_for_creator(self, creators: Iterable[Address], account: Address) -> bool:
         for creator in dict.fromkeys(creators):

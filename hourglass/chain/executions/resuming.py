@@ -23,7 +23,7 @@ from hourglass.chain.executions.resume_plan import (
     plan_resume,
     primary_of,
 )
-from hourglass.chain.executions.retries import MAX_VERSIONS, VersionPhase, read_consumed
+from hourglass.chain.executions.retries import MAX_VERSIONS, VersionPhase, find_remotely_consumed
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -94,6 +94,8 @@ class Resumes:
 
     chain: Chain
     accounts: ResumeAccounts
+    may_cancel: bool = False
+    """True to judge a running execution as if it were cancelled now. Nothing may be signed on such a verdict."""
     _consumers: PastConsumers = field(init=False)
     _plans: BoundedCache[object, Resume | Objection] = field(default_factory=lambda: BoundedCache(MAX_CACHED))
     _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_CACHED))
@@ -116,10 +118,11 @@ class Resumes:
             start: The retry's start. Whoever is not the schedule's owner must be a listed aggregator.
             head: The latest block.
         """
-        if running := [each for each in executions if each.status is ExecutionStatus.RUNNING]:
-            label = f"0x{running[0].execution_id.hex()}"
-            remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
-            return Objection(f"Execution {label} of the event is still running.", False, remedy)
+        for execution in () if self.may_cancel else executions:
+            if execution.status is ExecutionStatus.RUNNING:
+                return Objection(
+                    f"Execution 0x{execution.execution_id.hex()} of the event is still running.", False
+                )
         if version.version > MAX_VERSIONS:
             return Objection(f"No version after {MAX_VERSIONS} continues an execution.")
         if not start.is_by_owner and (objection := await self._object_to_aggregator(executions, version)):
@@ -309,7 +312,7 @@ async def objection_on_destination(
     versions = [each async for each in versions_back_from(chain, past[-1].workflow, MAX_VERSIONS)]
     is_calls = _recognize_calls(past)
     places = {phase: result for phase, result in list_places(past, versions) if not is_calls(result)}
-    consumed = await read_consumed(chain, reports, chain_id, list(places)) if places else None
+    consumed = await find_remotely_consumed(chain, reports, chain_id, list(places)) if places else None
     return None if consumed is None else _consumed_objection(places[consumed])
 
 

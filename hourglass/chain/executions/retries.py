@@ -1,21 +1,25 @@
-"""Decides whether an event may run again after its execution has produced a result.
+"""Links the executions of an event that runs again after it has produced a result.
 
 A schedule starts each payload once, and restarts only an execution without results. A retry therefore has a payload of
-its own, which names the failed execution. The schedule's contract allows one such retry for each execution. Operators
-apply the rules here, so that the owner's key cannot repeat an action, and the command applies them before it sends.
+its own, which names the failed execution. The schedule's contract allows one such retry for each execution. The
+`resuming` module decides whether a retry may run, and what it keeps.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum
 from functools import partial
+from typing import NamedTuple
 
 from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import Read, search_in_ranges
+from hourglass.chain.executions.event_life import read_event_life_s
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow, versions_back_from
-from hourglass.chain.executions.results import read_final_phases, read_phase_result
+from hourglass.chain.executions.results import read_final_phases
+from hourglass.chain.executions.resume_plan import RetryStart, primary_name, primary_of
 from hourglass.chain.port import Chain, ChainLog, ExecutionView, PhaseView
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -23,22 +27,25 @@ from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.release import release_of
 from hourglass.workflow.starting_event import (
-    MAX_EVENT_AGE_S,
     RETRY_INDEX,
     EventPosition,
     StartingEvent,
     decode_event_payload,
     max_start_delay_s,
 )
-from hourglass.workflow.streams.actions import holds_calls
 
-MAX_RETRIES = 8
-"""Maximum number of an event's executions with results that a retry may follow. Each costs every lookup a read."""
+MAX_RETRIES = 16
+"""Maximum number of an event's executions with results that a retry may follow. Each costs every lookup a read.
+
+Aggregators use at most half, and leave the rest to the schedule's owner.
+"""
 MAX_VERSIONS = 1_000
 """The last version whose executions are retried. All versions are read, or new ones could displace those that count."""
+NAMED_AT_WORD = 2
+"""The position of `namedAt` in the contracts' `Consumer` struct."""
+EMPTY_HASH = keccak(b"")
 
 VersionPhase = tuple[WorkflowId, PhaseIndex]
-FindConsumed = Callable[[Sequence[VersionPhase]], Awaitable[VersionPhase | None]]
 
 
 class Repetition(Enum):
@@ -90,18 +97,33 @@ async def find_first_execution(
 
 
 async def objection_to_age(
-    chain: Chain, first: ExecutionView, event: StartingEvent, age_s: int, version: RegisteredWorkflow
+    chain: Chain,
+    first: ExecutionView,
+    event: StartingEvent,
+    event_time: int,
+    start: RetryStart,
+    version: RegisteredWorkflow,
+    *,
+    is_half_done: bool,
 ) -> str:
-    """Return why a version must not retry an event of this age, as a sentence, or "". Raises ChainError.
+    """Return why a version must not run an event again at this start, as a sentence, or "". Raises ChainError.
 
-    Only a fix justifies more than the usual day. A release that is new since the event's first execution has passed
-    the consumers' trust policies. Without a release, a definition does not show whether the code has changed.
+    Work that is half done must be finished, even after the event's life. Otherwise only the owner's fix justifies
+    that. A release that is new since the event's first execution has passed the consumers' trust policies. Without a
+    release, a definition does not show whether the code has changed.
     """
+    age_s = start.time - event_time
     if age_s > (limit_s := max_start_delay_s(event.topics, is_owed=True)):
         return f"The event is {age_s} s old; the limit is {limit_s} s."
+    if is_half_done or age_s <= max_start_delay_s(event.topics):
+        return ""
+    if age_s <= (life_s := await read_event_life_s(chain, version, event.topics, event_time)):
+        return ""
+    if not start.is_by_owner:
+        return f"The event is {age_s} s old; for an aggregator, the limit is {life_s} s."
     known = {old.definition_hash for old in await versions_up_to(chain, first)}
-    if age_s > MAX_EVENT_AGE_S and release_of(version.definition) and version.definition_hash in known:
-        return f"The event is {age_s} s old; without a new release, the limit is {MAX_EVENT_AGE_S} s."
+    if release_of(version.definition) and version.definition_hash in known:
+        return f"The event is {age_s} s old; without a new release, the limit is {life_s} s."
     return ""
 
 
@@ -111,22 +133,16 @@ async def completed_phases(chain: Chain, execution: ExecutionView) -> dict[Phase
     return {index: phase for index, phase in phases.items() if phase.status is PhaseStatus.COMPLETED}
 
 
-async def read_consumed(
-    chain: Chain, address: Address, chain_id: int | None, phases: Sequence[VersionPhase]
+async def find_remotely_consumed(
+    chain: Chain, reports: Address, chain_id: int, phases: Sequence[VersionPhase]
 ) -> VersionPhase | None:
-    """Return a phase whose `namedAt` is set in `Reports`, or in `Deliveries` if `chain_id` is None. Raises ChainError.
+    """Return a phase that has ever had a consumer on a destination chain, or None. Raises ChainError.
 
     A removal keeps `namedAt`. An answer holds for only one block, because a consumer can be set at any time.
     """
-    if chain_id is None:
-        word, data = 0, [load_contract("Deliveries").encode_call("namedAt", *place) for place in phases]
-    else:
-        word, data = (
-            2,
-            [load_contract("Reports").encode_call("consumerOf", *place, chain_id) for place in phases],
-        )
-    for phase, answer in zip(phases, await call_at_head(chain, address, data), strict=True):
-        if answer[word * WORD_BYTES :][:WORD_BYTES] != bytes(WORD_BYTES):
+    data = [load_contract("Reports").encode_call("consumerOf", *place, chain_id) for place in phases]
+    for phase, answer in zip(phases, await call_at_head(chain, reports, data), strict=True):
+        if answer[NAMED_AT_WORD * WORD_BYTES :][:WORD_BYTES] != bytes(WORD_BYTES):
             return phase
     return None
 
@@ -152,47 +168,6 @@ def require_word(answer: bytes, address: Address) -> bytes:
     return answer
 
 
-async def objection_to_retry(
-    chain: Chain,
-    executions: Sequence[ExecutionView],
-    find_consumed: FindConsumed,
-    *,
-    may_cancel: bool = False,
-) -> str:
-    """Return why the event of these executions must not run again, as a sentence, or "". Raises ChainError.
-
-    A phase acts if it has had a consumer in its version or an earlier one, which the creator's key cannot erase. It is
-    recognized by its name or, once that name is gone, by its index, which a guarded consumer pins. With `may_cancel`,
-    a running execution is judged as if it were cancelled.
-    """
-    objections = dict[VersionPhase, str]()
-    for execution in executions:
-        subject = f"Execution 0x{execution.execution_id.hex()} of the event"
-        if execution.status is ExecutionStatus.RUNNING and not may_cancel:
-            return f"{subject} is still running."
-        names, versions = await _phase_names(chain, execution), await versions_up_to(chain, execution)
-        for index, phase in (await completed_phases(chain, execution)).items():
-            objection = (
-                f"{subject} has a result of phase {names[index]!r} that a consumer of any version may accept."
-            )
-            # The creator can still give calls a consumer. A result that the endpoint has pruned may be calls.
-            result = await read_phase_result(chain, execution.execution_id, index, phase)
-            if result is None or holds_calls(result):
-                return objection
-            for version in versions:
-                for position, old in enumerate(version.definition.phases):
-                    if old.name == names[index] if old.name in names else position == index:
-                        objections[version.workflow_id, PhaseIndex(position)] = objection
-        # The chain cannot tell a handler that kept raising from a condition that stayed unmet until the deadline.
-        if execution.status is ExecutionStatus.COMPLETED and not any(
-            phase.status is PhaseStatus.FAILED
-            or (phase.started_at and phase.status is not PhaseStatus.COMPLETED)
-            for phase in (await read_final_phases(chain, execution)).values()
-        ):
-            return f"{subject} has completed, and no phase failed."
-    return objections[consumed] if objections and (consumed := await find_consumed(list(objections))) else ""
-
-
 async def find_retried(chain: Chain, payload: bytes) -> list[ExecutionView]:
     """Return the executions that a payload retries. Raises ChainError."""
     event = decode_event_payload(payload)
@@ -205,25 +180,54 @@ async def find_repetition(chain: Chain, execution: ExecutionView, index: PhaseIn
     An execution counts once it has reproduced the results of the last one that counted, and only its further results
     start workflows. One execution has thus produced all results that did, which excludes a fallback and another branch.
     """
-    counted = set[str]()
+    counted = list[_Completion]()
     for earlier in reversed(await find_retried(chain, execution.payload)):
-        if (completed := await _completed_names(chain, earlier)) >= counted:
+        completed = await _list_completions(chain, earlier)
+        if not _list_unrepeated(counted, completed):
             counted = completed
     if not counted:
         return None
-    names = await _phase_names(chain, execution)
-    if names[index] in counted:
+    definition = (await fetch_execution_workflow(chain, execution.execution_id)).definition
+    names, completed = [phase.name for phase in definition.phases], await _list_completions(chain, execution)
+    own = [each for each in completed if each.name == names[index]]
+    if any(each.name == names[index] or not _list_unrepeated([each], own) for each in counted):
         return Repetition.SAME
-    if not (missing := counted - await _completed_names(chain, execution)):
+    if not (missing := {each.name for each in _list_unrepeated(counted, completed)}):
         return None
-    undecided = {name for position, name in enumerate(names) if position not in execution.resolved}
+    undecided = {
+        name
+        for position, name in enumerate(names)
+        if primary_of(definition, PhaseIndex(position)) not in execution.resolved
+    }
     is_running = execution.status is ExecutionStatus.RUNNING
     return Repetition.UNDECIDED if is_running and missing <= undecided else Repetition.POSSIBLE
 
 
-async def _completed_names(chain: Chain, execution: ExecutionView) -> set[str]:
-    names = await _phase_names(chain, execution)
-    return {names[index] for index in await completed_phases(chain, execution)}
+class _Completion(NamedTuple):
+    name: str
+    primary: str
+    result_hash: bytes
+
+
+async def _list_completions(chain: Chain, execution: ExecutionView) -> list[_Completion]:
+    definition = (await fetch_execution_workflow(chain, execution.execution_id)).definition
+    return [
+        _Completion(definition.phases[index].name, primary_name(definition, index), phase.result_hash)
+        for index, phase in (await completed_phases(chain, execution)).items()
+    ]
+
+
+def _list_unrepeated(earlier: Sequence[_Completion], later: Sequence[_Completion]) -> list[_Completion]:
+    """Return the earlier results that no later one repeats. A kept result may move between a phase and its fallback."""
+    return [
+        old
+        for old in earlier
+        if not any(
+            new.name == old.name
+            or (new.primary == old.primary and new.result_hash in (old.result_hash, EMPTY_HASH))
+            for new in later
+        )
+    ]
 
 
 async def versions_up_to(chain: Chain, execution: ExecutionView) -> list[RegisteredWorkflow]:
@@ -232,8 +236,3 @@ async def versions_up_to(chain: Chain, execution: ExecutionView) -> list[Registe
     if last.version > MAX_VERSIONS:
         raise ChainError(Reason.START_UNAUTHORIZED, f"No execution after version {MAX_VERSIONS} is retried.")
     return [version async for version in versions_back_from(chain, last, MAX_VERSIONS)]
-
-
-async def _phase_names(chain: Chain, execution: ExecutionView) -> list[str]:
-    workflow = await fetch_execution_workflow(chain, execution.execution_id)
-    return [phase.name for phase in workflow.definition.phases]

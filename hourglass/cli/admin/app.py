@@ -6,6 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.contracts.roles import ROLES, logs_since_start, role_holders, role_name
+from hourglass.chain.executions.dismissals import is_dismissal
 from hourglass.cli.admin.operations import cancel, execute, operations
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
@@ -89,7 +90,7 @@ async def starters(
     rows = [
         {"starter": str(starter), "kind": await describe_account(chain, starter)}
         for starter in dict.fromkeys(Address(log.topics[2][-ADDRESS_BYTES:]) for log in logs)
-        if await deliveries.is_sponsored_starter(address, starter)
+        if not is_dismissal(starter) and await deliveries.is_sponsored_starter(address, starter)
     ]
     context.print_rows("" if rows else f"{address} trusts no starter.", rows)
 

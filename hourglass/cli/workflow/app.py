@@ -363,8 +363,9 @@ async def retry(
 ) -> None:
     """Run a failed execution's event again with the latest version, and wait for the new execution to end.
 
-    Run it as the owner of the event's schedule, which pays the fee. Every phase runs again, so the command refuses if a
-    phase has a result that was delivered or can still be delivered. Exits as `workflow execute` does.
+    Run it as the owner of the event's schedule, which pays the fee. Phases whose calls may have acted keep their
+    results, and so do the phases before them, so nothing acts twice. The command first shows which phases are kept and
+    which run. Exits as `workflow execute` does.
     """
     from hourglass.cli.workflow.executing import follow_execution
     from hourglass.operations.schedules.account import open_schedule_account

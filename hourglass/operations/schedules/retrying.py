@@ -1,21 +1,20 @@
 """Runs a failed execution's event again through its schedule, with the workflow's latest version."""
 
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Iterator, Sequence
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.initiators import EvmInitiators
+from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.resume_plan import BY_HAND, Objection, ResumePlan, RetryStart
+from hourglass.chain.executions.resuming import Resume, Resumes, objection_on_destination
 from hourglass.chain.executions.retries import (
     MAX_RETRIES,
-    VersionPhase,
     as_retry_of,
     completed_phases,
     find_first_execution,
     objection_to_age,
-    objection_to_retry,
-    read_consumed,
     trace_retries,
     versions_up_to,
 )
@@ -31,9 +30,10 @@ from hourglass.operations.releases.history import events_since
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, ExecutionId
+from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
@@ -48,31 +48,101 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
 
     If the event has already run again, its latest execution is retried. Raises ConfigError or ChainError.
     """
-    executions = await find_executions(account.chain, execution_id, account.progress)
+    chain = account.chain
+    executions = await find_executions(chain, execution_id, account.progress)
     failed = executions[-1]
     schedule, label = failed.initiator, f"0x{failed.execution_id.hex()}"
-    find_consumed = partial(_find_consumed, account, failed)
-    if objection := await objection_to_retry(account.chain, executions, find_consumed, may_cancel=True):
-        raise _refusal(objection, Reason.RETRY_REFUSED.advice)
-    if objection := await _objection_from_other_starts(account, executions):
+    version = await fetch_execution_workflow(chain, failed.execution_id)
+    latest = await chain.latest_workflow(version.creator, version.definition.name) or version
+    has_results = bool(await completed_phases(chain, failed))
+    accounts = EvmInitiators(chain, await open_deliveries(chain, account.network.chain), account.schedules)
+    resume = await _judge(account, accounts, executions if has_results else executions[:-1], latest)
+    if objection := await _objection_from_other_starts(account, executions, resume):
         raise _refusal(
             objection, "Check that execution with `hourglass why`, and do any remaining work by hand."
         )
     is_running = failed.status is ExecutionStatus.RUNNING
     wait = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
     try:
-        event = await _require_event(account, failed)
+        event = await _require_event(account, failed, resume)
+        await _require_not_dismissed(accounts, latest, event)
     except ConfigError as error:
         if is_running:  # no remedy may start a second execution beside this one
             error.advice = f"It is still running, and can act. {wait}"
         raise
     if is_running:
         raise _refusal(f"Execution {label} of the event is still running.", wait)
-    if await completed_phases(account.chain, failed):
+    for line in describe_plan(resume.plan):
+        account.progress.note(line)
+    if has_results:
         data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
     else:
         data = encode_restart(failed.execution_id)
     return (await account.send(CallContract(schedule, data))).started_executions[0]
+
+
+def describe_plan(plan: ResumePlan) -> Iterator[str]:
+    """Yield a heading, and a line for each phase that says what the retry does with it."""
+    definition, ruled_out = plan.workflow.definition, plan.list_ruled_out()
+    yield f"The retry runs version {plan.workflow.version} of {definition.name!r}:"
+    for index, phase in enumerate(definition.phases):
+        if index in definition.fallbacks:
+            continue
+        if kept := plan.kept_at(PhaseIndex(index)):
+            fate = f"kept from execution 0x{kept.key[0].hex()}"
+            fate += ", whose calls are not repeated" if kept.has_calls else ""
+        elif plan.is_barred(PhaseIndex(index)):
+            fate = "gets no result, because a kept phase was decided without one"
+        elif index in ruled_out:
+            fate = "skipped, because the kept results rule it out"
+        elif phase.name in plan.expired:
+            fate = "runs again, because its calls have expired undelivered"
+        else:
+            fate = "runs if its condition holds" if phase.trigger_condition else "runs"
+        yield f"  {phase.name}: {fate}"
+
+
+async def _judge(
+    account: ScheduleAccount,
+    accounts: EvmInitiators,
+    executions: Sequence[ExecutionView],
+    latest: RegisteredWorkflow,
+) -> Resume:
+    """Return what operators would keep from these executions with results. Raises ConfigError if they would refuse."""
+    if not executions:
+        return Resume(ResumePlan(latest), ())
+    head = await account.chain.head()
+    resumes = Resumes(account.chain, accounts, may_cancel=True)
+    resume = await resumes.judge(executions, latest, RetryStart(head.timestamp, is_by_owner=True), head)
+    if isinstance(resume, Objection):
+        raise _refusal(resume.detail, resume.remedy)
+    if reports := await open_reports(account.chain, account.network.chain):
+        versions = (
+            each.workflow_id for each in reversed(await versions_up_to(account.chain, executions[-1]))
+        )
+        for chain_id in await reports.destinations_of(*versions):
+            if objection := await objection_on_destination(
+                account.chain, executions, reports.address, chain_id
+            ):
+                raise _refusal(objection.detail, objection.remedy)
+            if resume.plan.list_foreign_executions():
+                account.progress.warn(
+                    f"Results of an earlier definition are kept, so only operators that list chain {chain_id} in their "
+                    "`chains` setting sign this retry's reports for it."
+                )
+    return resume
+
+
+async def _require_not_dismissed(
+    accounts: EvmInitiators, workflow: RegisteredWorkflow, event: StartingEvent
+) -> None:
+    dismissal = dismissal_address(workflow.definition.name, event.transaction_hash, event.index)
+    if await accounts.is_trusted(workflow.creator, dismissal):
+        raise _refusal(
+            "The workflow's creator has dismissed its event.",
+            "If nobody has served the event by hand, lift the dismissal as the creator with `hourglass admin "
+            f"remove-starter {dismissal}`, and retry. Aggregators may then run the event by themselves.",
+        )
 
 
 async def find_executions(
@@ -108,20 +178,33 @@ async def _search_start(chain: EvmChain, execution: ExecutionView) -> ChainTime:
     return min(execution.started_at, located[1].time) if located else execution.started_at
 
 
-async def _objection_from_other_starts(account: ScheduleAccount, executions: Sequence[ExecutionView]) -> str:
+async def _objection_from_other_starts(
+    account: ScheduleAccount, executions: Sequence[ExecutionView], resume: Resume
+) -> str:
     """Return why an execution that operators do not link to these ones rules out their retry, or ""."""
     chain, first = account.chain, executions[0]
     version = await fetch_execution_workflow(chain, first.execution_id)
     starters, ids = {account.address, version.creator}, {execution.execution_id for execution in executions}
     if first.initiator in starters or decode_event_payload(first.payload) is None:
         return ""
+    repeated = {
+        result.key
+        for execution in resume.executions
+        for result in execution.list_results()
+        if (kept := resume.plan.kept.get(result.name)) and result.value in (kept.value, kept.signed)
+    }
     since = await _search_start(chain, first)
     async for logged in events_since(chain, since, "WorkflowExecutionStarted", (), account.progress):
         if not isinstance(start := logged.event, WorkflowExecutionStarted):
             continue
         label, cause = f"0x{start.execution_id.hex()}", decode_event_payload(start.payload)
         # A retry could decide otherwise, and so contradict a workflow that has acted on this one, or still can.
-        is_follower = cause is not None and is_phase_result_log(cause.topics) and cause.topics[1] in ids
+        is_follower = (
+            cause is not None
+            and is_phase_result_log(cause.topics)
+            and cause.topics[1] in ids
+            and (cause.topics[1], int.from_bytes(cause.topics[2])) not in repeated
+        )
         if is_follower and await account.schedules.owner_of(start.initiator) in starters:
             return f"One of its results has started execution {label}."
         if start.initiator in starters and start.payload == first.payload:
@@ -138,20 +221,7 @@ async def _objection_from_other_starts(account: ScheduleAccount, executions: Seq
     return ""
 
 
-async def _find_consumed(
-    account: ScheduleAccount, latest: ExecutionView, phases: Sequence[VersionPhase]
-) -> VersionPhase | None:
-    """Return a phase that has had a consumer on the source chain or on a destination chain."""
-    chain, config = account.chain, account.network.chain
-    consumed = await EvmInitiators(chain, await open_deliveries(chain, config)).find_consumed(phases)
-    if not consumed and (reports := await open_reports(chain, config)):
-        versions = (version.workflow_id for version in reversed(await versions_up_to(chain, latest)))
-        for chain_id in await reports.destinations_of(*versions):
-            consumed = consumed or await read_consumed(chain, reports.address, chain_id, phases)
-    return consumed
-
-
-async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> StartingEvent:
+async def _require_event(account: ScheduleAccount, failed: ExecutionView, resume: Resume) -> StartingEvent:
     """Return the execution's event with all its data, if the account's schedule can start it again."""
     chain, schedule = account.chain, failed.initiator
     version = await fetch_execution_workflow(chain, failed.execution_id)
@@ -160,6 +230,8 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
     root = retried[-1] if retried else failed
     command = f"hourglass workflow execute {name} --input 0x{root.payload.hex()}"
     by_hand = f"To start an unrelated execution, run `{command}`. Its results start other workflows again."
+    if resume.has_calls:
+        by_hand = BY_HAND  # another execution would repeat the calls
     if (owner := await account.schedules.owner_of(schedule)) == schedule:
         if event is not None:
             by_hand = "A schedule may have run the same event, so retry that schedule's execution."
@@ -177,15 +249,18 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
         raise _refusal(
             "Its event is not on the chain.", "Nothing to do, unless the RPC endpoint has pruned it."
         )
-    by_hand += " A trust policy that lists starters must list your account first."
-    if upstream_trust_of(event.topics) is not None:
-        by_hand = "An upstream policy guards its event, so run the upstream workflow again."
+    if not resume.has_calls:
+        by_hand += " A trust policy that lists starters must list your account first."
+        if upstream_trust_of(event.topics) is not None:
+            by_hand = "An upstream policy guards its event, so run the upstream workflow again."
     first = await find_first_execution(chain, root, *located)
-    latest = await chain.latest_workflow(version.creator, name) or version
-    # The retry starts in a later second.
-    if objection := await objection_to_age(chain, first, event, failed.as_of + 1 - located[1].time, latest):
+    start = RetryStart(failed.as_of + 1, is_by_owner=True)  # The retry starts in a later second.
+    plan = resume.plan
+    if objection := await objection_to_age(
+        chain, first, event, located[1].time, start, plan.workflow, is_half_done=bool(plan.kept)
+    ):
         raise _refusal(objection, by_hand)
-    if len(retried) == MAX_RETRIES:
+    if len(resume.executions) > MAX_RETRIES:
         raise _refusal(f"Its event has had {MAX_RETRIES} retries, which is the limit.", by_hand)
     if not (await account.schedules.limits(schedule)).runs:
         raise _refusal(f"Its schedule {schedule} has ended or was replaced.", by_hand)

@@ -206,15 +206,15 @@ async def test_consumers_of_many_versions_are_read_in_batches_and_again_after_a_
     phases = [*((number.to_bytes(32), RAIN) for number in range(600)), (insurer.version, RAIN)]
     with monkeypatch.context() as patch:
         patch.setattr(chain, "call_at_block", None)
-        assert await insurer.accounts.find_consumed(phases) is None
+        assert await insurer.accounts.read_named_consumers(phases) == {}
         await insurer.set_consumer(RAIN, CONSUMER)
-        assert await insurer.accounts.find_consumed(phases) == phases[-1]
+        assert [*await insurer.accounts.read_named_consumers(phases)] == phases[-1:]
 
     async def refuse_batch(*_: object) -> list[None]:
         return [None]
 
     monkeypatch.setattr(chain, "call_batch", refuse_batch)
-    assert await insurer.accounts.find_consumed(phases[-3:]) == phases[-1]
+    assert (await insurer.accounts.read_named_consumers(phases[-3:]))[phases[-1]].account == CONSUMER
 
 
 async def test_an_execution_that_no_schedule_can_repeat_gets_another_remedy(author: Author) -> None:

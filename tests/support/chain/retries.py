@@ -8,7 +8,7 @@ from support.chain.event_schedules import event_schedules
 
 from agent.reading.causes import CauseChecks
 from agent.rules.checks import Rejection
-from agent.verification.pipeline import ExecutionOrigin
+from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
 from hourglass import Call
 from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.slots import ContractKind
@@ -101,13 +101,22 @@ class Insurer:
         await self.world.send(CheckPhaseTimeout(execution, len(results)))
         return execution
 
-    async def verdict(self, execution: ExecutionId, event: StartingEvent) -> Reason | None:
-        """Return why an operator rejects the execution, or None if its handlers get this event."""
+    async def check(self, execution: ExecutionId) -> VerifiedEvent | Rejection:
         chain, head = self.world.chain, await self.world.chain.head()
         checks = CauseChecks(chain, Authorization(chain, self.accounts), confirmations=0)
-        found = await checks.check(
+        return await checks.check(
             ExecutionOrigin(ContractKind.PHASE, execution, (head.number, head.timestamp))
         )
+
+    async def kept(self, retry: ExecutionId) -> dict[str, bytes]:
+        """Return what operators sign for each kept phase of a retry that they accept."""
+        found = await self.check(retry)
+        assert isinstance(found, VerifiedEvent), found
+        return {name: result.signed for name, result in found.plan.kept.items()}
+
+    async def verdict(self, execution: ExecutionId, event: StartingEvent) -> Reason | None:
+        """Return why an operator rejects the execution, or None if its handlers get this event."""
+        chain, found = self.world.chain, await self.check(execution)
         if isinstance(found, Rejection):
             return found.reason
         assert (found.payload or (await chain.execution(execution)).payload) == encode_full_event_payload(

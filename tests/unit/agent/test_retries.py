@@ -69,18 +69,23 @@ async def test_each_failure_is_retried_once_and_handlers_get_the_real_event(
     assert await insurer.verdict(await insurer.call("restart", await insurer.fail(third)), event) is None
 
 
-@pytest.mark.parametrize("wiring", ["consumer", "removed consumer", "calls without a consumer"])
+@pytest.mark.parametrize("wiring", ["consumer", "removed consumer"])
 async def test_a_result_that_can_act_rules_out_a_retry(insurer: Insurer, wiring: str) -> None:
     if wiring == "removed consumer":
         await insurer.set_consumer(PAY, ZERO_ADDRESS)
-    event, results = await insurer.emit(), [PAYOUT] if "calls" in wiring else [RAINFALL, b"paid"]
-    failed = await insurer.fail(await insurer.start(event), *results)
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL, b"paid")
     await insurer.register(cover("rain", "audit", "pay"), AUDIT)
     retry = await insurer.retry(failed, event)
     assert await insurer.verdict(retry, event) is Reason.START_UNAUTHORIZED
     # A version with a quorum of the creator's own could certify a result for the rejected retry.
     laundered = await insurer.retry(await insurer.fail(retry, RAINFALL), event)
     assert await insurer.verdict(laundered, event) is Reason.START_UNAUTHORIZED
+
+
+async def test_calls_without_a_consumer_are_kept_because_they_can_still_get_one(insurer: Insurer) -> None:
+    failed = await insurer.fail(await insurer.start(event := await insurer.emit()), PAYOUT)
+    assert await insurer.kept(await insurer.retry(failed, event)) == {"rain": b""}
 
 
 @pytest.mark.parametrize(
@@ -332,7 +337,7 @@ async def test_an_ancient_event_is_refused_without_a_log_search(
     insurer: Insurer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     event = await insurer.emit()
-    monkeypatch.setattr("agent.reading.causes.find_first_execution", None)
+    monkeypatch.setattr("agent.reading.retry_checks.find_first_execution", None)
     await insurer.world.advance(MAX_OWED_AGE_S + 1)
     assert await insurer.verdict(await insurer.start(event), event) is Reason.EVENT_TOO_OLD
 
@@ -345,8 +350,8 @@ async def test_one_search_covers_all_retries_and_sees_a_consumer_that_is_set_lat
     execution = await insurer.start(event := await insurer.emit())
     for _ in range(3):
         execution = await insurer.retry(await insurer.fail(execution, RAINFALL), event)
-    search = AsyncMock(side_effect=insurer.accounts.find_consumed)
-    monkeypatch.setattr(MemoryInitiators, "find_consumed", search)
+    search = AsyncMock(side_effect=insurer.accounts.read_named_consumers)
+    monkeypatch.setattr(MemoryInitiators, "read_named_consumers", search)
     assert await insurer.verdict(execution, event) is None
     assert [len(call.args[0]) for call in search.await_args_list] == [10]
     await insurer.set_consumer(RAIN, CONSUMER)

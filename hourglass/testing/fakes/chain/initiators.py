@@ -42,10 +42,6 @@ class MemoryInitiators:
         start = record.kind.begun.get(encode_event_payload(event))
         return ZERO_ADDRESS if start is None else start.starter
 
-    async def find_consumed(self, phases: Sequence[VersionPhase]) -> VersionPhase | None:
-        """Return one of the phases that has ever had a consumer on the source chain, or None."""
-        return next((each for each in phases if each in self.chain.visible_state.consumer_set_at), None)
-
     @property
     def deliveries_address(self) -> Address:
         """The address of the fake `Deliveries` contract."""
