@@ -233,6 +233,10 @@ class EventSearch:
             )
         if self.deliveries is None:
             return None
+        plan = code.snapshot.plan
+        if plan is not None and (kept := plan.kept_at(producer_index)) is not None and kept.has_calls:
+            # The empty result says nothing about the calls. A retry passes its checks only once they are delivered.
+            return view.started_block if kept in plan.list_awaited_calls(slot.chain_id) else None
         topics = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")
         log = await self._find_first_matching_log((slot, since, self.deliveries, topics, None), last)
         return None if log is None else log.block

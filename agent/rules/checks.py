@@ -369,7 +369,7 @@ def check_not_barred(index: PhaseIndex, snapshot: ChainSnapshot) -> Rejection | 
         return None
     detail = f"Phase {snapshot.phase.name!r} gets no result, because a kept phase was decided without one."
     # Aggregators must record the skip of a branch as a decision, and not as a failure that calls for another retry.
-    reason = Reason.CONDITION_UNMET if snapshot.phase.options.skip_if_unmet else Reason.RETRY_REFUSED
+    reason = Reason.CONDITION_UNMET if snapshot.plan.is_skipped_at_deadline(index) else Reason.RETRY_REFUSED
     return Rejection(reason, detail)
 
 

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.workflow.call_marks import owes_calls, returns_calls
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_conditions import is_dynamic
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, evaluate_from_results
@@ -165,6 +166,11 @@ class ResumePlan:
                 ruled_out.append(index)
         return ruled_out
 
+    def is_skipped_at_deadline(self, index: PhaseIndex) -> bool:
+        """Return True if the chain skips a barred phase, and False if it applies the phase's failure policy."""
+        phase = self.workflow.definition.phases[index]
+        return phase.options.skip_if_unmet and _decide(phase, self.known_results()) is not True
+
     def known_results(self) -> dict[PhaseIndex, bytes | None]:
         """Return what the chain will show for each kept or barred phase."""
         known = dict[PhaseIndex, bytes | None]()
@@ -181,7 +187,7 @@ class ResumePlan:
         idle = {*self.known_results(), *self.list_ruled_out()}
         for index, phase in enumerate(definition.phases):
             if phase.trigger_condition and primary_of(definition, PhaseIndex(index)) not in idle:
-                condition = decode(phase.trigger_condition, phase.dependencies)
+                condition = decode_whole_condition(phase)
                 awaited.update(each.phase_index for each in awaited_deliveries(condition))
                 # Code can build a wait for the delivery of any dependency.
                 awaited.update(phase.dependencies if is_dynamic(condition) else ())
@@ -362,7 +368,7 @@ def _check_new_version(plan: ResumePlan) -> Objection | None:
         if _decide(phase, known) is False:
             return Objection(f"{subject} its condition is now false.", remedy=RESTORE_PHASES)
     for index in known:
-        if known[index] is None and not _may_end_without_result(definition, index, known):
+        if known[index] is None and not _may_end_without_result(plan, index):
             return Objection(
                 f"Phase {definition.phases[index].name!r} must get no result, because a kept phase was decided "
                 f"without one, but version {plan.workflow.version} would then fail.",
@@ -412,13 +418,10 @@ def _can_sign_again(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
     )
 
 
-def _may_end_without_result(
-    definition: WorkflowDefinition, index: PhaseIndex, known: Mapping[PhaseIndex, bytes | None]
-) -> bool:
-    members = [definition.phases[each] for each in definition.fallback_chain(index)]
-    return members[-1].options.on_failure is FailurePolicy.CONTINUE or any(
-        phase.options.skip_if_unmet and _decide(phase, known) is not True for phase in members
-    )
+def _may_end_without_result(plan: ResumePlan, index: PhaseIndex) -> bool:
+    members = plan.workflow.definition.fallback_chain(index)
+    policy = plan.workflow.definition.phases[members[-1]].options.on_failure
+    return policy is FailurePolicy.CONTINUE or any(map(plan.is_skipped_at_deadline, members))
 
 
 def _decide(phase: PhaseDefinition, known: Mapping[PhaseIndex, bytes | None]) -> bool | None:

@@ -1,7 +1,7 @@
 """Warns about an owed call that a bug would lose for good.
 
-A retry runs every phase again, so it is refused once a phase that returns calls or has a consumer has a result
-(`objection_to_retry`).
+A retry keeps earlier calls, but is refused once a phase that delivers anything else has a result, because its
+consumer could act twice.
 """
 
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ from hourglass.workflow.streams.actions import CALL, CALLS, OWED
 def warn_of_unretryable_call(
     phase: Phase[Any], workflow: Workflow, definition: WorkflowDefinition
 ) -> Iterator[str]:
-    """Warn if the phase's calls are owed, and another phase can deliver before it has a result."""
+    """Warn if the phase's calls are owed, and another phase can deliver a value before it has a result."""
     if phase.settings.calls_expire_s != OWED:
         return
     own = primary_of(definition, phase.index)
@@ -26,19 +26,18 @@ def warn_of_unretryable_call(
     # The nearest predecessor comes first, because the remedy names it.
     for other in sorted(workflow.phases, key=lambda each: (each.index not in predecessors, -each.index)):
         if (
-            _delivers(other)
+            _delivers_value(other)
             and primary_of(definition, other.index) != own
             and own not in _find_predecessors(definition, other.index)
             and may_run_beside(definition, phase.index, other.index)
         ):
-            yield _describe(phase, other, follows=other.index in predecessors)
+            yield _describe(other, follows=other.index in predecessors)
             return
 
 
-def _delivers(phase: Phase[Any]) -> bool:
-    return bool(
-        phase.value_type in (CALL, CALLS) or phase.settings.consumer or phase.settings.remote_consumers
-    )
+def _delivers_value(phase: Phase[Any]) -> bool:
+    has_consumer = bool(phase.settings.consumer or phase.settings.remote_consumers)
+    return has_consumer and phase.value_type not in (CALL, CALLS)
 
 
 def _find_predecessors(definition: WorkflowDefinition, index: PhaseIndex) -> set[PhaseIndex]:
@@ -52,20 +51,12 @@ def _find_predecessors(definition: WorkflowDefinition, index: PhaseIndex) -> set
     return found
 
 
-def _describe(phase: Phase[Any], other: Phase[Any], *, follows: bool) -> str:
+def _describe(other: Phase[Any], *, follows: bool) -> str:
     # `Workflow.after` is no remedy: it does not wait for the delivery, and a policy limits its retries to 15 minutes.
     trigger = f"an event that the delivery of {other.name!r} emits" if follows else "the same trigger"
-    can_merge = other.settings.calls_expire_s == OWED and _list_chains(other) == _list_chains(phase)
-    verb = (
-        "Return the calls of both phases from one phase, as a `list[Call]`. Or move" if can_merge else "Move"
-    )
     return (
-        f"Its call is owed, but {other.name!r} {'delivers' if follows else 'can deliver'} first. If this phase then "
-        f"fails, its call is lost, because `hourglass workflow retry` refuses once {other.name!r} has a result. "
-        f"{verb} this phase to a workflow of its own, which starts on {trigger}."
+        f"Its call is owed, but {other.name!r} {'delivers' if follows else 'can deliver'} a value first. If this phase "
+        f"then fails, its call is lost, because `hourglass workflow retry` refuses once {other.name!r} has a result. "
+        f"Let {other.name!r} return a `Call` for a forwarder. Or move this phase to a workflow of its own, which "
+        f"starts on {trigger}."
     )
-
-
-def _list_chains(phase: Phase[Any]) -> set[int | None]:
-    consumers = filter(None, (phase.settings.consumer, *phase.settings.remote_consumers))
-    return {consumer.chain_id for consumer in consumers}

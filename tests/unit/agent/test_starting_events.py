@@ -13,6 +13,7 @@ from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding import abi
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import (
@@ -59,7 +60,7 @@ class Chain:
         )
 
     async def workflow(self, _: WorkflowId) -> Any:
-        return SimpleNamespace(creator=self.creator)
+        return SimpleNamespace(creator=self.creator, definition=WorkflowDefinition("cover", ()))
 
     async def block(self, number: BlockNumber) -> Block:
         return Block(number, self.fork, self.fork, ChainTime(number // self.blocks_per_tick * BLOCK_S))

@@ -1,4 +1,4 @@
-"""`validate` warns about an owed call that `workflow retry` could not make after another phase's delivery."""
+"""`validate` warns about an owed call that `workflow retry` could not make after the delivery of a value."""
 
 from collections.abc import Callable
 from typing import Any
@@ -11,15 +11,12 @@ from hourglass.workflow.review.definition_warnings import find_definition_warnin
 
 FORWARDER, DESK = "0x" + "f0" * 20, "0x" + "de" * 20
 OWED: dict[str, Any] = {"deliver_to": FORWARDER, "calls_expire": "never", "timeout": "1m"}
+VALUE: dict[str, Any] = {"deliver_to": DESK, "timeout": "1m"}
 EXPIRING = OWED | {"calls_expire": "5m"}
 
 
 async def call(ctx: Context) -> Call:
     return Call(DESK, b"call")
-
-
-async def calls(ctx: Context) -> list[Call]:
-    return [Call(DESK, b"call")] * 2
 
 
 async def number(ctx: Context) -> int:
@@ -31,7 +28,7 @@ def read(flow: Workflow, name: str = "rain", **options: Any) -> Phase[int]:
 
 
 def pay_first(flow: Workflow, **options: Any) -> Phase[Any]:
-    return flow.immediate(name="pay", **OWED | options)(call)
+    return flow.immediate(name="pay", **VALUE | options)(number)
 
 
 def after_a_delivery(flow: Workflow) -> None:
@@ -42,17 +39,14 @@ def after_a_step_between(flow: Workflow) -> None:
     flow.immediate(name="close", after=[read(flow, after=[pay_first(flow)])], **OWED)(call)
 
 
-def after_an_expiring_call(flow: Workflow) -> None:
-    flow.when(delivered(pay_first(flow, **EXPIRING)), name="close", **OWED)(call)
+def after_other_calls(flow: Workflow) -> None:
+    pause = flow.immediate(name="pause", **EXPIRING)(call)
+    pay = flow.when(delivered(pause), name="pay", **OWED)(call)
+    flow.when(delivered(pay), name="close", **OWED)(call)
 
 
 def after_a_value_for_another_chain(flow: Workflow) -> None:
     pay = read(flow, "pay", deliver_to=Consumer(DESK, chain_id=8453))
-    flow.immediate(name="close", after=[pay], **OWED)(call)
-
-
-def after_a_call_on_another_chain(flow: Workflow) -> None:
-    pay = pay_first(flow, deliver_to=Consumer(FORWARDER, chain_id=8453))
     flow.immediate(name="close", after=[pay], **OWED)(call)
 
 
@@ -63,19 +57,15 @@ def after_a_fallback_that_delivers(flow: Workflow) -> None:
 
 
 def after_a_join(flow: Workflow) -> None:
-    pay = flow.when(read(flow) > 50, name="pay", **OWED)(call)
+    pay = flow.when(read(flow) > 50, name="pay", **VALUE)(number)
     other = flow.otherwise(pay, name="other")(number)
     flow.immediate(name="close", after=[pay, other], **OWED)(call)
 
 
 def beside_an_overlapping_branch(flow: Workflow) -> None:
     rain = read(flow)
-    flow.when(rain >= 50, name="pay", **EXPIRING)(call)
+    flow.when(rain >= 50, name="pay", **VALUE)(number)
     flow.when(rain <= 50, name="close", **OWED)(call)
-
-
-def one_list(flow: Workflow) -> None:
-    flow.immediate(name="pay", after=[read(flow)], **OWED)(calls)
 
 
 def before_an_expiring_call(flow: Workflow) -> None:
@@ -84,14 +74,14 @@ def before_an_expiring_call(flow: Workflow) -> None:
 
 def alternatives(flow: Workflow) -> None:
     rain = read(flow)
-    flood = flow.when(rain > 90, name="flood", **OWED)(call)
-    pay = flow.otherwise(flood, when=rain > 50, name="pay", **OWED)(call)
+    flood = flow.when(rain > 90, name="flood", **VALUE)(number)
+    pay = flow.otherwise(flood, when=rain > 50, name="pay", **VALUE)(number)
     flow.otherwise(pay, name="close", **OWED)(call)
 
 
 def disjoint_branches(flow: Workflow) -> None:
     rain = read(flow)
-    flow.when(rain > 50, name="pay", **OWED)(call)
+    flow.when(rain > 50, name="pay", **VALUE)(number)
     flow.when(rain < 51, name="close", **OWED)(call)
 
 
@@ -104,11 +94,6 @@ def alternatives_of_several_steps(flow: Workflow) -> None:
 
 def a_wait_and_its_fallback(flow: Workflow) -> None:
     flow.conditional(when=at_time(1_900_000_000), name="pay", on_failure="close", **OWED)(call)
-    flow.immediate(name="close", **OWED)(call)
-
-
-def a_call_and_its_fallback(flow: Workflow) -> None:
-    pay_first(flow, on_failure="close")
     flow.immediate(name="close", **OWED)(call)
 
 
@@ -125,41 +110,30 @@ def find_warnings(build: Callable[[Workflow], None]) -> dict[str, str]:
     [
         after_a_delivery,
         after_a_step_between,
-        after_an_expiring_call,
         after_a_value_for_another_chain,
         after_a_fallback_that_delivers,
         after_a_join,
         beside_an_overlapping_branch,
     ],
 )
-def test_an_owed_call_that_another_delivery_can_precede_gets_a_warning(build) -> None:
+def test_an_owed_call_that_a_delivered_value_can_precede_gets_a_warning(build) -> None:
     warnings = find_warnings(build)
     assert list(warnings) == ["close"]
     assert "'pay'" in warnings["close"]
 
 
-def test_two_parallel_owed_calls_both_get_a_warning() -> None:
-    def build(flow: Workflow) -> None:
-        rain = read(flow)
-        for name in ("pay", "close"):
-            flow.immediate(name=name, after=[rain], **OWED)(call)
-
-    assert list(find_warnings(build)) == ["pay", "close"]
-
-
 @pytest.mark.parametrize(
     "build",
     [
-        one_list,
+        after_other_calls,
         before_an_expiring_call,
         alternatives,
         disjoint_branches,
         alternatives_of_several_steps,
         a_wait_and_its_fallback,
-        a_call_and_its_fallback,
     ],
 )
-def test_an_owed_call_that_no_delivery_can_precede_gets_no_warning(build) -> None:
+def test_an_owed_call_that_no_delivered_value_can_precede_gets_no_warning(build) -> None:
     assert find_warnings(build) == {}
 
 
@@ -171,9 +145,3 @@ def test_a_switch_with_many_owed_arms_gets_no_warning() -> None:
             arm = flow.otherwise(arm, when=rain < limit, name=f"arm{limit}", **OWED)(call)
 
     assert find_warnings(build) == {}
-
-
-def test_one_list_is_advised_only_if_both_calls_are_owed_on_the_same_chain() -> None:
-    assert "list[Call]" in find_warnings(after_a_delivery)["close"]
-    for build in (after_an_expiring_call, after_a_call_on_another_chain, after_a_value_for_another_chain):
-        assert "list[Call]" not in find_warnings(build)["close"]
