@@ -12,8 +12,8 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.encoding import abi
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import (
