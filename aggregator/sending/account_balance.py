@@ -40,15 +40,18 @@ class AccountBalance:
         self.balance_wei = self.balance_wei if balance_wei is None else balance_wei
 
     async def check_funds(self, costs: CachedRead[GasCosts]) -> None:
-        """Raise ChainError if the account cannot currently pay for a result submission."""
+        """Raise ChainError if the account cannot currently pay for a result submission, or get one mined."""
         _, gas_costs = await asyncio.gather(self.refresh(), self._read_or_none(costs.read()))
-        if self.balance_wei is None or gas_costs is None:
-            return
+        if self.balance_wei is not None and gas_costs is not None:
+            self._require_payment(self.balance_wei, gas_costs)
+        await self.sender.check_inclusion()
+
+    def _require_payment(self, balance_wei: int, gas_costs: GasCosts) -> None:
         quote, slot_gas = gas_costs
         gas = submission_gas(StoragePrices(slot_gas, code_byte=0), starts=1, settles=False)
         sender = self.sender
         problem = find_payment_error(
-            self.balance_wei, quote, gas, sender.spending.max_fee_gwei, sender.budget_left_wei
+            balance_wei, quote, gas, sender.spending.max_fee_gwei, sender.budget_left_wei
         )
         if problem is not None:
             problem.detail = f"{sender.account.address} has {problem.detail}"

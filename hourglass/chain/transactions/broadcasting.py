@@ -3,7 +3,7 @@
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from hourglass.chain.calls import Batch, Call, CallContract, FeeQuote
+from hourglass.chain.calls import Batch, Call, CallContract, FeeQuote, SubmitPhaseResult
 from hourglass.chain.endpoints.provider_errors import parse_min_tip_wei
 from hourglass.chain.endpoints.rpc import NotSentError
 from hourglass.chain.gas_limits import CREDIT_GAS
@@ -11,7 +11,13 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.chain.reverts.contract_errors import FINAL_REASONS
 from hourglass.chain.transactions.account import SigningAccount
-from hourglass.chain.transactions.nonces import NonceAction, NonceTracker, SentTransaction, TrackedNonce
+from hourglass.chain.transactions.nonces import (
+    PRIVATE_PATIENCE,
+    NonceAction,
+    NonceTracker,
+    SentTransaction,
+    TrackedNonce,
+)
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import (
     TransactionCause,
@@ -34,8 +40,6 @@ faulty endpoint.
 """
 UNAFFORDABLE_REASONS = (Reason.INSUFFICIENT_FUNDS, Reason.FEE_CAPPED, Reason.SPEND_CAPPED)
 """The errors that reject a transaction for its maximum cost. A cancellation needs less gas, so it may still pass."""
-PRIVATE_PATIENCE = 10
-"""Fee raises after which a call in a private mempool is cancelled. By default, they take Flashbots' 25 blocks."""
 
 log = Logger()
 
@@ -125,8 +129,11 @@ class Broadcaster:
                 log.info("a transaction was dropped and is sent again", nonce=tracked.nonce)
             await self._send(tracked, call, last.plan)
             return
-        urgent_nonce = self.nonces.urgent_nonce(loop_time())
-        is_urgent = tracked.nonce <= urgent_nonce
+        if last is not None and self._is_fee_raise_useless(tracked, last, quote):
+            tracked.since = loop_time()
+            await self._send(tracked, None, last.plan)
+            return
+        is_urgent = tracked.nonce <= self.nonces.urgent_nonce(loop_time())
         previous_plan, max_fee = tracked.last_plan, self.spending.fee_cap_wei(is_urgent)
         raise_fees = outbid_fees if tracked.is_outbid else bump_fees
         fee_plan = (
@@ -150,9 +157,7 @@ class Broadcaster:
             await self._replace(tracked, call, fee_plan, quote, is_urgent)
         except ChainError as error:
             is_priced_out = last is not None and last.plan.max_fee_per_gas_wei < quote.base_fee_wei
-            is_blocking = tracked.nonce < urgent_nonce or any(
-                later.waiters and later.nonce > tracked.nonce for later in self.nonces.open.values()
-            )
+            is_blocking = self.nonces.is_blocking(tracked, loop_time())
             if (
                 call is None
                 or error.reason not in UNAFFORDABLE_REASONS
@@ -164,12 +169,23 @@ class Broadcaster:
 
     def _abandon_if_never_included(self, tracked: TrackedNonce) -> None:
         """Abandon a call that passes simulation, but that builders reject. It would block all later nonces."""
-        limit_s = PRIVATE_PATIENCE * self.nonces.fee_bump_after_s
+        limit_s = self.nonces.private_patience_s(tracked, loop_time())
         if tracked.next_since is None:
             tracked.next_since = loop_time()
         if tracked.call is not None and loop_time() - tracked.next_since >= limit_s:
             detail = f"The endpoint in `send_rpc_url` did not get the transaction mined in {limit_s:g} s."
             tracked.abandon(ChainError(Reason.TRANSACTION_FAILED, detail))
+
+    def _is_fee_raise_useless(self, tracked: TrackedNonce, last: SentTransaction, quote: FeeQuote) -> bool:
+        """Return True for a private cancellation that pays the market's fees, and that many raises did not get mined."""
+        tip_wei = quote.priority_fee_wei
+        return (
+            self.nonces.is_private
+            and last.call is None
+            and len({sent.plan for sent in tracked.transactions}) > PRIVATE_PATIENCE
+            and last.plan.max_priority_fee_per_gas_wei >= tip_wei
+            and last.plan.max_fee_per_gas_wei >= quote.base_fee_wei + tip_wei
+        )
 
     async def _replace(
         self,
@@ -204,12 +220,23 @@ class Broadcaster:
                 raise
             # The call may depend on an earlier pending nonce, so a revert is permanent only for the next nonce or a
             # final state.
-            is_permanent = tracked.nonce == self.nonces.mined or refusal.reason in FINAL_REASONS
+            is_next = tracked.nonce == self.nonces.mined
+            is_permanent = is_next or refusal.reason in FINAL_REASONS or self._is_independent(tracked.call)
             # The call also reverts if its own transaction has just been mined.
             if is_permanent and await self.chain.mined_nonce(self.account.address) <= tracked.nonce:
                 log.info("a transaction is pointless by now", nonce=tracked.nonce, reason=refusal.reason.code)
                 tracked.abandon(refusal)
+                if is_next and self.nonces.is_private:
+                    # The calls of a burst become pointless together, and a cancellation may take several blocks.
+                    self.nonces.recheck_sent_before = loop_time()
             return None
+
+    def _is_independent(self, call: Call) -> bool:
+        """Return True if a call cannot depend on an earlier pending nonce, because no simulation sees private ones.
+
+        Only results are sent without a simulation.
+        """
+        return self.nonces.is_private and not isinstance(call, Batch | SubmitPhaseResult)
 
     async def recover_hashes(self, tracked: TrackedNonce) -> None:
         """Resend transactions whose sending was interrupted, to learn their hashes.
@@ -259,6 +286,8 @@ class Broadcaster:
             tracked.transactions.append(transaction)
         transaction.tx_hash = tx_hash
         tracked.sent_at = loop_time()
+        if self.nonces.is_private and call is None and tracked.cancelled_at is None:
+            tracked.cancelled_at = tracked.sent_at
 
     async def _sign_and_send(self, call: Call | None, fee_plan: TransactionPlan) -> TxHash:
         return await self.chain.send(call or self._cancellation_call, fee_plan, self.account)

@@ -31,6 +31,12 @@ MAX_NONCE_ROLLBACK = 64
 
 A larger decrease more likely comes from an RPC node that is not synced.
 """
+PRIVATE_PATIENCE = 10
+"""Fee raises after which a call in a private mempool is cancelled. By default, they take Flashbots' 25 blocks."""
+BLOCKING_PATIENCE = 2
+"""The same for a call that delays other calls. By default, they take five blocks."""
+CANCELLATION_PATIENCE = 4
+"""Fee raises after which an unmined cancellation shows that the private mempool mines nothing."""
 
 
 @dataclass(slots=True)
@@ -102,6 +108,8 @@ class TrackedNonce:
     """True if the mempool rejected the last fees as too low to replace another transaction with this nonce."""
     next_since: float | None = None
     """The time since which this has been the account's next nonce in a private mempool."""
+    cancelled_at: float | None = None
+    """The time at which a private mempool first accepted a cancellation of this nonce."""
 
     def abandon(self, refusal: ChainError) -> None:
         """Give up the call, so that the nonce only has to be consumed."""
@@ -158,6 +166,8 @@ class NonceTracker:
     next_poll_at: float = field(default=0.0, init=False)
     urgent_until: float = field(default=float("-inf"), init=False)
     """The time until which an urgent call counts as waiting, after pending transactions kept it from being sent."""
+    recheck_sent_before: float = field(default=float("-inf"), init=False)
+    """A nonce that was last sent before this time is due at the next check, unless it is being cancelled."""
     open: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
     mined: int = field(default=0, init=False)
     """The lowest unmined nonce, as last reported by the chain."""
@@ -238,6 +248,27 @@ class NonceTracker:
             return self.next_nonce
         urgent = (entry.nonce for entry in self.open.values() if entry.call and entry.call.is_urgent)
         return max(urgent, default=-1)
+
+    def is_blocking(self, tracked: TrackedNonce, now: float) -> bool:
+        """Return True if a call waits for a later nonce, which cannot be mined before this nonce."""
+        return tracked.nonce < self.urgent_nonce(now) or any(
+            later.waiters and later.call is not None and later.nonce > tracked.nonce
+            for later in self.open.values()
+        )
+
+    def private_patience_s(self, tracked: TrackedNonce, now: float) -> float:
+        """Return the seconds for which a private mempool may leave the call with the next nonce unmined."""
+        is_urgent = tracked.call is not None and tracked.call.is_urgent
+        gives_way = not is_urgent and self.is_blocking(tracked, now)
+        return (BLOCKING_PATIENCE if gives_way else PRIVATE_PATIENCE) * self.fee_bump_after_s
+
+    def find_ignored_cancellation(self, now: float) -> TrackedNonce | None:
+        """Return the next nonce if its cancellation, which no builder has a reason to reject, is long overdue."""
+        tracked = self.open.get(self.mined)
+        if tracked is None or tracked.cancelled_at is None or tracked.next_since is None:
+            return None
+        waited_s = now - max(tracked.cancelled_at, tracked.next_since)
+        return tracked if waited_s >= CANCELLATION_PATIENCE * self.fee_bump_after_s else None
 
     def allocate_nonce(self, call: Call, cause: TransactionCause, now: float) -> TrackedNonce:
         """Allocate the next nonce to a new call."""
@@ -382,6 +413,8 @@ class NonceTracker:
         # Some endpoints never report their mempool, so back off: the longer a nonce has been pending, the later the
         # resend.
         grace_s = max(self.poll_interval_s, tracked.sent_at - tracked.since)
+        if tracked.cancelled_at is None and tracked.sent_at < self.recheck_sent_before:
+            grace_s = 0.0
         if self.pending <= tracked.nonce and now - tracked.sent_at >= grace_s:
             return NonceAction.MISSING
         sent = tracked.transactions

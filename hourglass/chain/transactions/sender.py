@@ -157,6 +157,21 @@ class TransactionSender:
             detail = f"Earlier transactions of {self.account.address} are still pending after {self.timeout_s:.0f} s."
             raise ChainError(Reason.TRANSACTION_FAILED, detail) from error
 
+    async def check_inclusion(self) -> None:
+        """Raise ChainError if a private mempool accepts transactions, but does not even mine a cancellation."""
+        if (ignored := self.nonces.find_ignored_cancellation(loop_time())) is None:
+            return
+        # No caller may be waiting any more, and only a mined cancellation shows that the mempool has recovered.
+        await self._monitor.check_nonces(ignored.nonce + 1)
+        if self.nonces.find_ignored_cancellation(loop_time()) is ignored:
+            error = ChainError(
+                Reason.TRANSACTION_FAILED,
+                f"The endpoint in `send_rpc_url` accepts the transactions of {self.account.address}, but has not "
+                f"even got the cancellation of nonce {ignored.nonce} mined.",
+            )
+            error.advice = "Set a `send_rpc_url` that reaches more builders, or remove the setting."
+            raise error
+
     async def _send(self, call: Call, cause: TransactionCause) -> Receipt:
         while True:
             # Anyone can keep the cooldown running with a call that is too large for the limit.
@@ -304,7 +319,8 @@ class TransactionSender:
                 tracked.outcome = None
                 if cause is TransactionCause.CREATOR:
                     tracked.cause = cause
-                if not includes_call(tracked.call, call):
+                # Taking back a private cancellation would begin its wait again. The call follows with a new nonce.
+                if not includes_call(tracked.call, call) and tracked.cancelled_at is None:
                     tracked.call = call
                 self.nonces.next_poll_at = loop_time()
             return tracked
