@@ -48,8 +48,10 @@ from aggregator.streams.latest import SequenceNumberReader, Streams
 from aggregator.streams.tables import StreamTables
 from aggregator.supervision import supervise
 from aggregator.tables.outlook import TableOutlook, list_running_needs
+from aggregator.work.holds import find_hold, read_latest_table
 from aggregator.work.phase_admission import review_forever
 from aggregator.work.phases import PhaseWork
+from aggregator.work.roll_call import RollCall
 from aggregator.work.speculation import SpeculativeExecutor
 from aggregator.work.ticking_streams import TickingStreams
 from aggregator.work.timeouts import TimeoutWork
@@ -226,6 +228,7 @@ def _build_node(
         conflicts = RoundConflicts(
             contracts.committed_at, edges.backend, accusations.add, conflict_proven.emit
         )
+    roll_call = RollCall(bus, partial(read_latest_table, chain, contracts.table_checks.get(chain.chain_id)))
     phases = PhaseWork(
         name="workflows",
         turns=turns,
@@ -235,17 +238,18 @@ def _build_node(
         speculation=speculation,
         request_resync=missed_events.emit,
         compare_rounds=None if conflicts is None else conflicts.add,
+        on_probe_answered=roll_call.record,
     )
-    jobs: list[Job] = [
-        phases,
-        TimeoutWork(
-            turns=turns,
-            stopping=stopping,
-            phases=phases,
-            send=order.send_urgent,
-            initiator_of=source.initiator_of,
-        ),
-    ]
+    timeouts = TimeoutWork(
+        turns=turns,
+        stopping=stopping,
+        phases=phases,
+        send=order.send_urgent,
+        initiator_of=source.initiator_of,
+        find_hold=partial(find_hold, source),
+        roll_call=roll_call,
+    )
+    jobs: list[Job] = [phases, timeouts]
     sessions = {ContractKind.PHASE: phases}
     mailbox = None if config.tasks is None else contracts.mailbox
     if mailbox is not None and config.tasks is not None:

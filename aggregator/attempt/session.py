@@ -53,6 +53,7 @@ from aggregator.attempt.events import (
     VerifyTicks,
     WakeAfter,
 )
+from aggregator.attempt.last_answers import LastAnswers
 from aggregator.attempt.places import Places
 from aggregator.attempt.presence import Presence, StreamPresence
 from aggregator.attempt.responses import AgreementMode
@@ -64,6 +65,7 @@ from aggregator.leader_rotation import DAY_S, TimingConfig, backoff_s, min_backo
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import preceding_aggregators
+from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.speculation import SPECULATIVE_HANDLER_ROUNDS
 from hourglass.workflow.identifiers import Address, ChainTime, CurveType, Round, Tick
 from hourglass.workflow.streams.tick_clock import TOLERANCE_S
@@ -125,8 +127,10 @@ class PhaseSession:
     """Number of transactions that passed simulation but reverted on-chain, each of which cost gas."""
     _was_submitted: bool = False
     _presence: StreamPresence | None = None
+    _last_answers: LastAnswers = field(init=False)
 
     def __post_init__(self) -> None:
+        self._last_answers = LastAnswers(self.terms)
         self.places = Places(self.pace.load.admission)
         if self.terms.plan.ticks:
             self.tick_tracker = TickTracker(self.terms)
@@ -158,6 +162,8 @@ class PhaseSession:
                     answered.clear()
         for tick in (WHOLE_PHASE,) if WHOLE_PHASE in answered else sorted(answered):
             effects += self._reconcile(now, tick)
+        if any(isinstance(effect, PublishRequest) for effect in effects):
+            self._last_answers.record_request(now)
         if self.gate is not None and self.gate.may_shed_next(now):
             return tuple(map(_mark_as_paced, effects))
         return tuple(effects)
@@ -185,6 +191,7 @@ class PhaseSession:
 
     def _on_response(self, message: Observation | Attestation | Refusal, now: float) -> Effects:
         tick = tick_of(message.slot)
+        self._last_answers.record(message, now)
         if tick and tick not in self.collections:
             self._open_answered_tick(message, tick, now)
         if tick and not isinstance(message, Refusal):
@@ -378,6 +385,7 @@ class PhaseSession:
 
     def _on_submission_failed(self, reason: Reason, detail: str, now: float) -> Effects:
         self._reverted += reason is Reason.TRANSACTION_REVERTED
+        self._last_answers.submission_error = reason
         self._schedule_resubmission(now, min_backoff_s(reason))
         whole = self.collections.get(WHOLE_PHASE)
         recovery = (
@@ -572,6 +580,10 @@ class PhaseSession:
         """The certified result to submit, or None before quorum."""
         whole = self.collections.get(WHOLE_PHASE)
         return None if whole is None else whole.decision
+
+    def find_miss_cause(self, missed_at: float) -> MissCause:
+        """Return why the attempt has no result on-chain, given the event loop time at which its deadline passed."""
+        return self._last_answers.find_cause(missed_at, self.decision is not None)
 
     @property
     def is_submitting(self) -> bool:

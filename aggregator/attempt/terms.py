@@ -8,11 +8,12 @@ from aggregator.attempt.alarm_backoff import AlarmBackoff
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.slots import ContractKind, ObservationSlot
+from hourglass.workflow.call_marks import returns_calls
 from hourglass.workflow.conditions.trigger_conditions import is_dynamic
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, evaluate_from_results
-from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.definition import PhaseDefinition, read_dependency_of
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
@@ -25,6 +26,7 @@ from hourglass.workflow.identifiers import (
     Round,
 )
 from hourglass.workflow.phases import PLANS, PhasePlan
+from hourglass.workflow.starting_event import decode_event_payload
 from messages.types import PhaseRequest
 
 
@@ -117,6 +119,20 @@ class AttemptContext:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
         return is_dynamic(condition) or bool(awaited_deliveries(condition))
+
+    @property
+    def can_decide_again(self) -> bool:
+        """True if calls that have expired unsubmitted are decided afresh, by another attempt or another execution.
+
+        Otherwise even an expired result is submitted, because the phases after it may still have work to do.
+        """
+        phase = self.phase
+        if self.slot.kind is ContractKind.TASK:
+            return False
+        if self.started.attempt < phase.options.effective_max_attempts:
+            return True
+        is_recovered = decode_event_payload(self.payload) and (returns_calls(phase) or not phase.dependencies)
+        return bool(is_recovered) or read_dependency_of(phase.metadata) is not None
 
     @property
     def duration_s(self) -> int:

@@ -27,6 +27,7 @@ from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.tracing import AttemptSpans
 from aggregator.work.base import Work
 from aggregator.work.phase_admission import PhaseTicket
+from aggregator.work.roll_call import PROBE_ATTEMPT
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ObservationSlot
@@ -36,10 +37,10 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId, Tick
-from messages.types import Attestation
+from messages.types import Attestation, Observation, Refusal
 
 MAX_GIVEN_UP = MAX_SHED = 4_096
-"""Maximum remembered shed attempts, and executions with a `PermanentError`. A forgotten execution may be restarted."""
+"""Maximum remembered shed attempts, and executions with a `PermanentError`."""
 MAX_CLOSED_SESSIONS = 256
 """Maximum closed sessions kept for the status API and for late responses."""
 CLOSED_SESSION_TTL_S = 7 * 86_400
@@ -134,6 +135,7 @@ class PhaseWork(Work[OpenAttempt]):
     """Callback that rereads the chain's history when events appear to be missing."""
     compare_rounds: Callable[[Attestation, AttemptContext], None] | None = None
     """A callback that checks each attestation for conflicts with the operator's attestations in other rounds."""
+    on_probe_answered: Callable[[Observation | Attestation | Refusal], None] = lambda _: None
     attempts: dict[ObservationSlot, OpenAttempt] = field(default_factory=dict)
     drivers: dict[ObservationSlot, SessionDriver] = field(default_factory=dict)
     closed_sessions: OrderedDict[ObservationSlot, SessionDriver] = field(default_factory=OrderedDict)
@@ -468,6 +470,9 @@ class PhaseWork(Work[OpenAttempt]):
 
         Returns None normally. If this node does not know the attempt, returns the reason for rejecting the response.
         """
+        if slot.attempt == PROBE_ATTEMPT:
+            self.on_probe_answered(response.message)
+            return None
         driver, closed_driver = self.drivers.get(slot), None
         if driver is None:
             closed_driver = self.closed_sessions.get(slot)

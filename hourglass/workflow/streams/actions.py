@@ -16,7 +16,6 @@ from typing import Any, TypeVar, Union, get_args, get_origin
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import read_dependency_of
 from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES
 from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.encoding.value_codecs import ValueType, type_name
@@ -145,10 +144,12 @@ def holds_calls(result: bytes) -> bool:
     return _is_packed(split_terms(result)[1])
 
 
-def is_stale(metadata: bytes, result: bytes, now: int) -> bool:
-    """Return True if a phase with `reads_at` has returned calls that would expire before they can be delivered."""
-    terms = split_terms(result)[0] if read_dependency_of(metadata) is not None else None
-    return terms is not None and terms.read_at + terms.lifetime_s < now + MIN_LIFETIME_S // 2
+def is_stale(result: bytes, phase_started_at: int, now: int) -> bool:
+    """Return True if a result is calls that would expire before they can be delivered."""
+    terms, _ = split_terms(result)
+    if terms is None or terms.is_owed:
+        return False
+    return (terms.read_at or phase_started_at) + terms.lifetime_s < now + MIN_LIFETIME_S // 2
 
 
 def is_owed(result: bytes) -> bool:

@@ -1,0 +1,49 @@
+"""Reads what the timeout job needs to know before it withholds a timeout."""
+
+from aggregator.sources.phases import PhaseSource
+from aggregator.work.phases import OpenAttempt
+from aggregator.work.timeouts import Hold
+from hourglass.certificate.certification import AnyTable
+from hourglass.chain.port import Chain
+from hourglass.chain.tables.acceptance import LATEST, TableCheck, TableId
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.execution.holding import longest_hold_s
+from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp
+
+
+async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
+    """Return the hold for an attempt that an outage has ended, or None if it gets none. Raises ChainError."""
+    started = attempt.work.started
+    known = source.history.executions.get(started.execution_id)
+    # Under overload most attempts end here, without a request.
+    if known is not None and (workflow := source.known_workflow(known.workflow_id)) is not None:
+        has_results = any(phase.completed for phase in known.phases.values())
+        if not longest_hold_s(workflow.definition, started, known.payload, has_results):
+            return None
+    if (execution := await source.chain.execution(started.execution_id)) is None:
+        raise ChainError(
+            Reason.ENDPOINT_LAGS, f"The endpoint lacks execution 0x{started.execution_id.hex()}."
+        )
+    workflow = await source.workflow(execution.workflow_id)
+    has_results = (
+        bool(execution.resolved) if known is None else any(each.completed for each in known.phases.values())
+    )
+    until = execution.started_at + longest_hold_s(
+        workflow.definition, started, execution.payload, has_results
+    )
+    # A third party's executions would otherwise fill this node's memory for free.
+    if until <= execution.as_of or not await source.causes.is_sponsored(started.execution_id):
+        return None
+    driver = attempt.driver
+    return Hold(await source.read_context(attempt.work) if driver is None else driver.session.terms, until)
+
+
+async def read_latest_table(
+    chain: Chain, check: TableCheck | None, operator_set: OperatorSetId
+) -> AnyTable | None:
+    """Return the table that a new attempt would pin, or None if it is unknown. Raises ChainError."""
+    facts = None if check is None else await check(TableId(operator_set, LATEST))
+    return (
+        None if facts is None else await chain.operator_table(operator_set, ReferenceTimestamp(facts.latest))
+    )
