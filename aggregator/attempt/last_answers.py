@@ -12,6 +12,7 @@ from typing import NamedTuple
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.reasons import HANDLER_FAILURE_REASONS, Reason, reason_by_code
+from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.identifiers import Address
 from messages.types import Attestation, Observation, Refusal
@@ -112,8 +113,15 @@ class LastAnswers:
         )
         if self._rules_out_quorum(failed):
             return MissCause.FAILURE
+        if wait_of(self.terms.phase) is not None:
+            return MissCause.OUTAGE  # Such a wait ends only with a certified result.
         unmet = self._select(lambda last: last.reason in UNMET and last.at >= fresh_since)
         return MissCause.UNMET if unmet and self._rules_out_quorum(failed | unmet) else MissCause.OUTAGE
+
+    @property
+    def is_condition_unmet(self) -> bool:
+        """True if the operators that last found the condition false rule out a quorum."""
+        return self._rules_out_quorum(self._select(lambda last: last.reason in UNMET))
 
     def _select(self, matches: Callable[[_Refused], bool]) -> set[Address]:
         return {operator for operator, last in self._refused.items() if matches(last)}

@@ -586,6 +586,11 @@ class PhaseSession:
         return self._last_answers.find_cause(missed_at, self.decision is not None)
 
     @property
+    def is_condition_unmet(self) -> bool:
+        """True if the operators that last found the phase's condition false rule out a quorum."""
+        return self.decision is None and self._last_answers.is_condition_unmet
+
+    @property
     def is_submitting(self) -> bool:
         """True if the result is certified and is being submitted now, rather than waiting for a turn or a retry."""
         return self.decision is not None and self._submit_at is None

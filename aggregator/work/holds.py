@@ -8,6 +8,10 @@ from hourglass.chain.port import Chain
 from hourglass.chain.tables.acceptance import LATEST, TableCheck, TableId
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.stored_waits import is_open_ended_wait, wait_of
+from hourglass.workflow.conditions.trigger_conditions import ResultDelivered, leaves_of
+from hourglass.workflow.conditions.waiting import is_awaited
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.holding import longest_hold_s
 from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp
 
@@ -35,8 +39,19 @@ async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
     # A third party's executions would otherwise fill this node's memory for free.
     if until <= execution.as_of or not await source.causes.is_sponsored(started.execution_id):
         return None
-    driver = attempt.driver
-    return Hold(await source.read_context(attempt.work) if driver is None else driver.session.terms, until)
+    if (driver := attempt.driver) is None:
+        return Hold(await source.read_context(attempt.work), until)
+    terms = driver.session.terms
+    return Hold(terms, until, _awaits_source_delivery(terms.phase) and driver.session.is_condition_unmet)
+
+
+def _awaits_source_delivery(phase: PhaseDefinition) -> bool:
+    """Return True if the phase waits only for owed calls on the source chain, whose deliveries this node sees."""
+    wait = wait_of(phase)
+    if wait is None or not is_open_ended_wait(phase):
+        return False
+    awaited = [leaf for leaf in leaves_of(wait.condition) if is_awaited(leaf)]
+    return all(isinstance(leaf, ResultDelivered) and leaf.chain_id is None for leaf in awaited)
 
 
 async def read_latest_table(

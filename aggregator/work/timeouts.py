@@ -32,6 +32,8 @@ MAX_PENDING_UNDER_OVERLOAD = 4
 would otherwise take the capacity from the work that can still succeed.
 """
 HOLD_POLL_S = 1.0
+AT_ONCE = float("-inf")
+"""A `next_try` that adds nothing to a node's turn. The scheduler would delay an item that it finds unchanged."""
 
 log = structlog.get_logger(__name__)
 
@@ -43,6 +45,8 @@ class Hold:
     terms: AttemptContext
     until: int
     """The chain time at which the timeout is sent in any case."""
+    needs_delivery: bool = False
+    """True if the operators are there, but wait for an owed call's delivery. Another attempt would only wait again."""
 
 
 FindHold = Callable[[OpenAttempt], Awaitable[Hold | None]]
@@ -65,6 +69,11 @@ class MissedDeadline:
     def started(self) -> PhaseStarted:
         """The event that started the attempt."""
         return self.attempt.work.started
+
+    @property
+    def awaits_quorum(self) -> bool:
+        """True if the timeout is withheld only until a quorum answers."""
+        return self.hold is not None and (self.attempt.has_seen_delivery or not self.hold.needs_delivery)
 
 
 @dataclass(eq=False, kw_only=True)
@@ -105,7 +114,11 @@ class TimeoutWork(Work[MissedDeadline]):
 
     async def _await_quorums(self, roll_call: RollCall) -> None:
         while True:
-            held = [(each.hold.terms, each.progress.since) for each in self.missed.values() if each.hold]
+            held = [
+                (each.hold.terms, each.progress.since)
+                for each in self.missed.values()
+                if each.awaits_quorum and each.hold
+            ]
             await roll_call.probe(held)
             self._release_holds(roll_call)
             if any(each.hold for each in self.missed.values()):
@@ -119,8 +132,9 @@ class TimeoutWork(Work[MissedDeadline]):
         for expired in self.missed.values():
             if (hold := expired.hold) is None:
                 continue
-            if self._chain_time >= hold.until or roll_call.has_quorum(hold.terms, expired.progress.since):
-                expired.hold, expired.released_at, expired.progress.next_try = None, self.now, 0.0
+            has_quorum = expired.awaits_quorum and roll_call.has_quorum(hold.terms, expired.progress.since)
+            if has_quorum or self._chain_time >= hold.until:
+                expired.hold, expired.released_at = None, self.now
                 self.wakeup.set()
 
     def fairness_group(self, expired: MissedDeadline) -> Address | None:
@@ -165,8 +179,7 @@ class TimeoutWork(Work[MissedDeadline]):
             cause = MissCause.UNMET if expired.started.waiting else MissCause.OUTAGE
         if cause is MissCause.OUTAGE and self.find_hold is not None:
             expired.hold = await self.find_hold(expired.attempt)
-        # The scheduler delays an item whose `next_try` is unchanged.
-        expired.cause, expired.progress.next_try = cause, self.now
+        expired.cause, expired.progress.next_try = cause, AT_ONCE
         if expired.hold is not None:
             self._has_holds.set()
             log.info("a timeout waits until a quorum answers", **self.log_fields(expired))

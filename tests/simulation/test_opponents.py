@@ -7,7 +7,7 @@ import pytest
 
 from hourglass.devtools.simulator.plan import ECONOMIC_ATTACKS, FaultKind, Plan, schedule_faults
 from hourglass.devtools.simulator.simulate import MIN_FAULT_PERIOD_S, simulate
-from hourglass.extensions.schedules.contracts.events import EventRestarts
+from hourglass.extensions.schedules.contracts.event_starts import EventStart
 from hourglass.extensions.schedules.contracts.port import StartRejection
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain import delivery_rules
@@ -42,7 +42,7 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
         if max(it.force for it in schedule_faults(early, seed, MIN_FAULT_PERIOD_S)) > 0.7
     )
     assert simulate(early, seed).ok
-    monkeypatch.setattr(EventRestarts, "prepare_restart", never)
+    monkeypatch.setattr(EventStart, "prepare_next", never)
     assert any(
         "never started an execution for the event" in violation
         for violation in simulate(early, seed).violations

@@ -9,11 +9,11 @@ import pytest
 from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow
+from hourglass.chain.executions.retries import completed_phases
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.cli.workflow import executing
 from hourglass.client.execution import Execution
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.events import _should_restart
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.testing.network import memory_network
@@ -82,7 +82,7 @@ async def test_state_that_stays_stale_is_an_error(monkeypatch: pytest.MonkeyPatc
 
 
 @on_virtual_time
-async def test_a_restart_is_not_decided_from_a_stale_phase() -> None:
+async def test_a_retry_is_not_decided_from_a_stale_phase() -> None:
     async with completed(PhaseStatus.ACTIVE, 1) as (chain, view):
         stale = await chain.phase(view.execution_id, last.index)
 
@@ -91,5 +91,5 @@ async def test_a_restart_is_not_decided_from_a_stale_phase() -> None:
 
         chain.phase = always_stale
         with pytest.raises(ChainError) as raised:
-            await _should_restart(chain, view, is_early=False)
+            await completed_phases(chain, view)
         assert raised.value.reason is Reason.ENDPOINT_LAGS

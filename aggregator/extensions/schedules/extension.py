@@ -100,7 +100,7 @@ def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
     return StartWork(
         find_streaming=find_streaming,
         actions=PendingActions(schedules, core.source, core.delivery_checks),
-        given_up_phases=core.phases.given_up_phases,
+        known_execution=lambda execution: core.source.history.executions.get(execution),
         turns=core.turns,
         stopping=core.stopping,
         schedules=schedules,

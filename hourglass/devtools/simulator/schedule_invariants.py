@@ -9,7 +9,6 @@ from typing import Any
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.simulator.oracle.causes import TriggerEvent, is_authorized, trigger_events_in_block
 from hourglass.devtools.simulator.oracle.vault_books import read_entries
-from hourglass.extensions.schedules.contracts.events import MAX_PAID_STARTS
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S
 from hourglass.testing.fakes.chain.schedule_state import (
@@ -17,6 +16,7 @@ from hourglass.testing.fakes.chain.schedule_state import (
     StoredSchedule,
     TimedScheduleState,
 )
+from hourglass.workflow.execution.recovery import MAX_FAILED_EXECUTIONS
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules.terms import Overlap
@@ -182,7 +182,7 @@ class ScheduleChecker:
         timely = [
             execution for execution in executions if execution.execution_id not in before.state.executions
         ]
-        return len(timely) >= MAX_PAID_STARTS or not all(map(_is_retryable, timely))
+        return len(timely) >= MAX_FAILED_EXECUTIONS or not all(map(_is_retryable, timely))
 
     def _executions_of(self, schedule: Address) -> list[ExecutionState]:
         executions = self.ledger.latest_block.state.executions.values()

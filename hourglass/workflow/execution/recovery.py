@@ -14,13 +14,12 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.starting_event import max_start_delay_s
+from hourglass.workflow.starting_event import decode_event_payload, max_start_delay_s
 
 MAX_FAILED_EXECUTIONS = 3
 """The executions of one event that may end in a handler's failure. Those that an outage ends do not count."""
 MAX_AUTOMATIC_RESUMES = 8
 FIRST_WAIT_S, LONGEST_WAIT_S = 60, 86_400
-"""The least time between two starts of one event. It grows tenfold with each failure, and doubles with each outage."""
 WORST_FIRST = MissCause.PERMANENT, MissCause.FAILURE, MissCause.UNMET, MissCause.OUTAGE
 
 
@@ -95,13 +94,18 @@ class Need:
 
 def find_need(event: EventFacts, now: int) -> Need:
     """Return what an event needs at a chain time."""
-    latest = event.runs[-1] if event.runs else None
+    heeded = [run for run in event.runs if not _is_refused(run, event.time)]
+    latest = heeded[-1] if heeded else None
     if latest is not None and latest.state.status is ExecutionStatus.RUNNING:
         return Need(Step.WAIT)
     if latest is not None and latest.state.status is ExecutionStatus.CANCELLED:
         return Need(Step.DISMISSED)
-    # A third party's execution without a result has changed nothing.
-    runs = [run for run in event.runs if run.is_sponsored or run.results]
+    # A third party's execution that failed without a result has changed nothing.
+    runs = [
+        run
+        for run in heeded
+        if run.is_sponsored or run.results or (run is latest and not find_missed_phases(run))
+    ]
     if runs and runs[-1].state.status is not ExecutionStatus.CANCELLED and not find_missed_phases(runs[-1]):
         return Need(Step.NOTHING)
     if event.is_dismissed:
@@ -116,6 +120,13 @@ def find_need(event: EventFacts, now: int) -> Need:
         detail = f"{need.detail} The event is {now - event.time} s old; the limit is {need.not_after - event.time} s."
         return Need(Step.LOST, Reason.EVENT_TOO_OLD, detail.strip(), need.cause)
     return need
+
+
+def _is_refused(run: EventRun, event_time: int) -> bool:
+    """Return True for an execution that anyone can start and operators refuse: an early one, or a stranger's retry."""
+    claimed = decode_event_payload(run.state.payload)
+    is_strangers_retry = not run.is_sponsored and claimed is not None and claimed.is_retry
+    return not run.results and (is_strangers_retry or run.started_at < event_time)
 
 
 def find_missed_phases(run: EventRun) -> list[PhaseIndex]:
@@ -182,13 +193,23 @@ def _after_miss(event: EventFacts, runs: Sequence[EventRun]) -> Need:
         )
     if run.results and (objection := _objection_to_resume(runs, cause)):
         return Need(Step.LOST, reason, f"{detail} {objection}".strip(), cause)
-    factor = 2 ** (len(runs) - failures - 1) if cause is MissCause.OUTAGE else 10 ** (failures - 1)
-    not_before = run.started_at + min(FIRST_WAIT_S * factor, LONGEST_WAIT_S)
+    is_outage = cause is MissCause.OUTAGE
+    wait_s = wait_after_outages_s(len(runs) - failures) if is_outage else wait_after_failures_s(failures)
     # An execution that has acted must be finished, even if it owes nothing: a freeze needs its release.
     has_acted = any(is_marked(each.definition) and each.has_calls for each in runs)
     life_s = max_start_delay_s(event.topics, is_owed=True) if has_acted else event.life_s
     step = Step.RESUME if run.results else Step.RESTART
-    return Need(step, reason, detail, cause, not_before, event.time + life_s)
+    return Need(step, reason, detail, cause, run.started_at + wait_s, event.time + life_s)
+
+
+def wait_after_failures_s(failures: int) -> int:
+    """Return the least time between the start of an execution whose handlers failed and the next."""
+    return int(FIRST_WAIT_S * 10 ** (failures - 1))
+
+
+def wait_after_outages_s(outages: int) -> int:
+    """Return the least time between the start of an execution that an outage ended and the next."""
+    return min(FIRST_WAIT_S << (outages - 1), LONGEST_WAIT_S)
 
 
 def _describe_miss(subject: str, cause: MissCause | None) -> tuple[Reason, str]:

@@ -20,7 +20,7 @@ from hourglass.chain.events.followed_blocks import FollowedBlocks
 from hourglass.chain.events.past_events import FIRST_BLOCKS
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.events import MINING_MARGIN_S
+from hourglass.extensions.schedules.contracts.event_starts import MINING_MARGIN_S
 from hourglass.extensions.schedules.contracts.port import CATCH_UP_S
 from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated

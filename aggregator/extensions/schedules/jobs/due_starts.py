@@ -18,7 +18,7 @@ CHECKS_UNTIL_FINAL = 3
 MAX_RECHECKED_STARTS = 1_000
 """Maximum number of events per schedule that stay tracked after their executions have started.
 
-These events are checked again, in case an execution needs a restart.
+These events are checked again, in case of a reorg. An execution that fails later brings its event back.
 """
 
 
@@ -42,6 +42,11 @@ class DueStart:
     def is_started(self) -> bool:
         """True if this node or another account has started an execution for the occurrence."""
         return self.progress.state is WorkState.SENT
+
+    @property
+    def awaits_recovery(self) -> bool:
+        """True if the event's execution has ended, and only a later check starts the next."""
+        return self.rejection is not None and self.rejection.check_in_s is not None
 
     @property
     def is_final(self) -> bool:
@@ -106,7 +111,9 @@ class DueStarts:
             )
         }
         started_earlier = [
-            occurrence for occurrence, start in kept.items() if start.is_started and occurrence not in found
+            occurrence
+            for occurrence, start in kept.items()
+            if start.is_started and occurrence not in found and not start.awaits_recovery
         ]
         for occurrence in started_earlier[:-MAX_RECHECKED_STARTS]:
             del kept[occurrence]
@@ -117,6 +124,11 @@ class DueStarts:
         }:
             self.by_schedule[schedule.address] = kept
         return bool(kept)
+
+    def track_event(self, occurrence: Occurrence, now: float) -> DueStart:
+        """Track an event that the latest scans do not cover, unless it is tracked already."""
+        starts = self.by_schedule.setdefault(occurrence.schedule, {})
+        return starts.setdefault(occurrence, DueStart(occurrence, RetryState(now, SCHEDULE_RETRY_POLICY)))
 
     def retain_schedules(self, schedules: Collection[Address]) -> None:
         """Stop tracking the schedules that are not in `schedules`. Starts that are already in progress are kept."""

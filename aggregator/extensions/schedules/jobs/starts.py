@@ -8,8 +8,7 @@ event schedules separately. It also polls third parties' schedules separately fr
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from collections.abc import Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
@@ -17,18 +16,25 @@ from typing import Any
 import structlog
 
 from aggregator.extensions.schedules.jobs.due_starts import DueStart, DueStarts
+from aggregator.extensions.schedules.jobs.event_reader import EventReader
+from aggregator.extensions.schedules.jobs.failed_executions import FailedExecutions
 from aggregator.extensions.schedules.jobs.forecasts import Forecasts
+from aggregator.extensions.schedules.jobs.missed_runs import MissedRuns
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from aggregator.extensions.schedules.jobs.pending_actions import DELIVERY_POLL_S, PendingActions
-from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, retry_forever
+from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
+from aggregator.leader_rotation import (
+    MAX_RECHECK_INTERVAL_S,
+    SCHEDULE_RETRY_POLICY,
+    AddressBackoff,
+    retry_forever,
+)
 from aggregator.session_driver import SendCall
 from aggregator.supervision import supervise
 from aggregator.work.base import Work
-from hourglass.chain.block_time import SETTLED_SPAN, BlockSpan
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.executions.authorization import Authorization
-from hourglass.chain.loop_time import loop_time
-from hourglass.chain.port import Block, Chain
+from hourglass.chain.port import Block
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.calls import (
@@ -36,15 +42,13 @@ from hourglass.extensions.schedules.contracts.calls import (
     format_unpaid_starts,
     name_obstacle,
 )
-from hourglass.extensions.schedules.contracts.listing import MAX_TRACKED, rank_schedules
+from hourglass.extensions.schedules.contracts.listing import rank_schedules
 from hourglass.extensions.schedules.contracts.long_events import describe_long_events
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
-    EventScan,
     LongEvent,
     Occurrence,
-    OccurrenceOutcome,
     ScheduleOverview,
     Schedules,
     Skip,
@@ -53,21 +57,21 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.skips import (
     check_upstream,
-    is_due_to_overlap,
-    name_running_executions,
-    skips_for_free,
 )
 from hourglass.extensions.schedules.contracts.status import (
     RECREATE_ADVICE,
     MissedOccurrence,
     PossibleStart,
-    latest_missed_run,
 )
 from hourglass.reasons import Reason
-from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.execution.events import (
+    LoggedEvent,
+    WorkflowCompleted,
+    WorkflowExecutionStarted,
+    WorkflowFailed,
+)
+from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules.occurrences import last_occurrence, next_occurrence_after
-from hourglass.workflow.schedules.terms import Overlap, Schedule
 
 LIST_REFRESH_S = 30.0
 LIST_REFRESH_POLLS = 30
@@ -82,188 +86,11 @@ MAX_QUERIES_PER_POLL = 50
 """Maximum number of schedules queried per poll for a due occurrence. Each query costs one request."""
 MAX_REVERT_BACKOFF_S = 3_600.0
 """Maximum seconds for which the job pauses an owner's schedules after their starts have repeatedly reverted."""
-MISSED_CACHE_TTL_S = 30.0
-"""Cache lifetime of a schedule's missed occurrences, which are used only for display."""
-MISSED_LOOKBACK = BlockSpan(4_000, 2_000)
-"""How far back to search for missed occurrences."""
-MISSED_READ_TIMEOUT_S = 0.5
-"""Timeout for reading missed occurrences. It is short because a console page is waiting for the result."""
-MISSED_CACHE_SIZE = 1_000
-RECHECK_S = 3_600.0
-"""Seconds for which a schedule's latest execution is cached, in case the endpoint omitted a later start."""
-REORG_WINDOW = BlockSpan(SETTLED_SPAN.seconds, 256)
-"""How far back each poll scans blocks again, in case a reorg has replaced them."""
-MAX_RESCANNED_EVENTS = 100
-"""Maximum number of events that each poll reads again. If there are more, the rescanned block range shrinks."""
-MAX_WAITING_EVENTS = 200
-"""Polling for a schedule pauses while this many of its events are waiting to be started."""
-THIRD_PARTY_CONCURRENCY = 8
-"""Maximum number of third-party schedules that are scanned for events at the same time.
-
-The limit does not apply to a schedule that belongs to its workflow's creator.
-"""
-
-WaitForChange = Callable[[object], Awaitable[object]]
-"""A function that waits for a new block or a refresh of the schedule list.
-
-The function returns a marker of the current state. Pass that marker to the next call to wait for the next change.
-"""
+MAX_REPORTED = 10_000
+MIN_RECHECK_S = 2.0
+"""The least time between two checks of an event that waits for a chain time, which advances only with blocks."""
 
 log = structlog.get_logger(__name__)
-
-
-@dataclass(slots=True)
-class EventReader:
-    """Runs one polling task per watched event schedule. Must only be used from the event loop.
-
-    A schedule with very many events therefore does not delay the others.
-    """
-
-    schedules: Schedules
-    starts: DueStarts
-    wait_for_change: WaitForChange
-    wakeup: asyncio.Event
-    """An `asyncio.Event` that wakes the job that starts executions. It is set when a poll finds trigger events."""
-    block_s: Callable[[], float]
-    on_long_events: Callable[[ScheduleOverview, Sequence[LongEvent]], None]
-    """Receives the events that are too long to start, at most once per poll. Overlapping scans repeat none."""
-    _watched: dict[Address, ScheduleOverview] = field(default_factory=dict)
-    _followed: set[Address] = field(default_factory=set)
-    _changed: asyncio.Event = field(default_factory=asyncio.Event)
-    _third_party_limit: asyncio.Semaphore = field(
-        default_factory=lambda: asyncio.Semaphore(THIRD_PARTY_CONCURRENCY)
-    )
-
-    def watch(self, schedules: Iterable[ScheduleOverview]) -> None:
-        """Replace the set of watched schedules."""
-        self._watched = {overview.schedule: overview for overview in schedules}
-        self._changed.set()
-
-    async def run(self) -> None:
-        """Start a polling task for each newly watched schedule. Runs until cancelled."""
-        self._followed.clear()
-        async with asyncio.TaskGroup() as readers:
-            while True:
-                self._changed.clear()
-                for schedule in self._watched:
-                    if schedule not in self._followed:
-                        self._followed.add(schedule)
-                        readers.create_task(self._poll_schedule_events(schedule))
-                await self._changed.wait()
-
-    async def _poll_schedule_events(self, schedule: Address) -> None:
-        since: BlockNumber | None = None
-        reported: LongEvent | None = None
-        poll_token = await self.wait_for_change(None)
-        while (overview := self._watched.get(schedule)) is not None:
-            assert overview.awaits is not None
-            if self.starts.count_unstarted(schedule) < MAX_WAITING_EVENTS:
-                read = partial(self._scan_events, overview, since)
-                happened = await retry_forever(read, what="events for schedules", schedule=str(schedule))
-                first = happened.first if since is None else since
-                if self.starts.merge_events(
-                    overview.awaits, first, happened, asyncio.get_running_loop().time()
-                ):
-                    self.wakeup.set()
-                if unreported := [each for each in happened.long_events if not reported or each > reported]:
-                    self.on_long_events(overview, unreported)
-                    reported = unreported[-1]
-                since = _next_scan_start(happened, self.block_s())
-            poll_token = await self.wait_for_change(poll_token)
-        self._followed.discard(schedule)
-
-    async def _scan_events(self, overview: ScheduleOverview, since: BlockNumber | None) -> EventScan:
-        assert overview.awaits is not None
-        async with nullcontext() if overview.is_creator_owned else self._third_party_limit:
-            return await self.schedules.scan_events((overview.awaits,), since)
-
-
-def _next_scan_start(happened: EventScan, block_s: float) -> BlockNumber:
-    """Return the first block of the next scan. It overlaps the last scan, because a reorg may have replaced blocks."""
-    first = max(0, happened.through - REORG_WINDOW.to_blocks(block_s))
-    if len(happened.occurrences) > MAX_RESCANNED_EVENTS:
-        first = max(first, happened.occurrences[-MAX_RESCANNED_EVENTS].at + 1)
-    return BlockNumber(first)
-
-
-@dataclass(slots=True)
-class StreamSkips:
-    """Caches the immutable terms of time-based schedules, and derives skips from the terms while their streams run.
-
-    A monitor's schedule is due every minute for days. Polling it would take at least one request for each block.
-    """
-
-    schedules: Schedules
-    _timings: BoundedCache[Address, Schedule] = field(default_factory=lambda: BoundedCache(MAX_TRACKED))
-    _latest: BoundedCache[Address, tuple[ExecutionId | None, float]] = field(
-        default_factory=lambda: BoundedCache(MAX_TRACKED)
-    )
-
-    async def find(self, streaming: Mapping[Address, ExecutionId], now: int) -> dict[Address, Skip | None]:
-        """Return the due schedules that need no transaction, each with its skip, or None if the schedule waits."""
-        found: dict[Address, Skip | None] = {}
-        for schedule, execution in streaming.items():
-            with suppress(ChainError):  # The schedule is then polled like any other.
-                timing = self._timings.get(schedule) or await self.schedules.timing(schedule)
-                self._timings[schedule] = timing
-                # The last occurrence needs its transaction, because no later start would end the schedule.
-                next_at = next_occurrence_after(timing, now) if skips_for_free(timing) else None
-                if (next_at or timing.overlap is Overlap.WAIT) and await self._is_latest(schedule, execution):
-                    found[schedule] = (
-                        Skip(last_occurrence(timing, now), execution, next_at) if next_at else None
-                    )
-        return found
-
-    def record_start(self, initiator: Address) -> None:
-        """Read a schedule's latest execution again. After `startNow`, an earlier execution holds nothing back."""
-        self._latest.pop(initiator, None)
-
-    async def _is_latest(self, schedule: Address, execution: ExecutionId) -> bool:
-        latest, expires_at = self._latest.get(schedule, (None, 0.0))
-        if latest != execution or loop_time() >= expires_at:
-            latest = await self.schedules.last_execution(schedule)
-            self._latest[schedule] = latest, loop_time() + RECHECK_S
-        return latest == execution
-
-
-@dataclass(slots=True)
-class MissedRuns:
-    """Reads and caches skipped or missed occurrences and their causes, for display in the console."""
-
-    schedules: Schedules
-    chain: Chain
-    refused: dict[Address, tuple[int, str]] = field(default_factory=dict)
-    """For each schedule, the time and error of the latest occurrence that could not be started."""
-    _known: BoundedCache[Address, tuple[float, MissedOccurrence | None]] = field(
-        default_factory=lambda: BoundedCache(MISSED_CACHE_SIZE)
-    )
-    """For each schedule, the time of the last read and its result."""
-
-    async def latest(self, schedule: Address, head: Block | None, block_s: float) -> MissedOccurrence | None:
-        """Return the schedule's latest occurrence if it was skipped or missed. Falls back to the cache on timeout."""
-        now = asyncio.get_running_loop().time()
-        read_at, known = self._known.get(schedule, (-MISSED_CACHE_TTL_S, None))
-        if head is None or now < read_at + MISSED_CACHE_TTL_S:
-            return known
-        since = BlockNumber(max(0, head.number - MISSED_LOOKBACK.to_blocks(block_s)))
-        with suppress(ChainError, TimeoutError):
-            async with asyncio.timeout(MISSED_READ_TIMEOUT_S):
-                # The last three are a miss, and the starts before and after it.
-                runs = (await self.schedules.occurrence_outcomes(schedule, since))[-3:]
-                known = None
-                if (run := latest_missed_run(runs)) is not None:
-                    # Set first, so that a timeout below hides no miss.
-                    known = MissedOccurrence(run, self._recorded_start_error(schedule, run))
-                    named = await name_running_executions(self.chain, self.schedules, schedule, runs)
-                    if is_due_to_overlap(named[runs.index(run)]):
-                        known = None
-        self._known[schedule] = now, known
-        return known
-
-    def _recorded_start_error(self, schedule: Address, missed: OccurrenceOutcome) -> str | None:
-        """Return the error that this node got when it tried to start the missed occurrence, or None."""
-        at, refusal = self.refused.get(schedule, (0, ""))
-        return refusal if missed.until is not None and missed.at <= at < missed.until else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,8 +120,8 @@ class StartWork(Work[DueStart]):
     actions: PendingActions | None = None
     find_streaming: Callable[[], Mapping[Address, ExecutionId]] = dict
     """Returns the executions whose streams are producing values, by initiator."""
-    given_up_phases: Callable[[ExecutionId], set[int]] = lambda _: set()
-    """Returns an execution's phases in which `PermanentError` prevented a quorum."""
+    known_execution: Callable[[ExecutionId], ExecutionState | None] = lambda _: None
+    """Returns an execution's state if this node has read its events."""
     head: Block | None = None
     """The latest known head block. Due occurrences change only with a new block."""
     starts: DueStarts = field(default_factory=DueStarts)
@@ -322,6 +149,11 @@ class StartWork(Work[DueStart]):
     _logged_debtors: set[Address] = field(default_factory=set)
     """Schedules for which a warning about unpaid starts has already been logged."""
     _events: EventReader = field(init=False)
+    _failed: FailedExecutions = field(init=False)
+    _reported: BoundedCache[tuple[Occurrence, ExecutionId | None], None] = field(
+        default_factory=lambda: BoundedCache(MAX_REPORTED)
+    )
+    """The events that this node has reported as lost, each with its last execution. A retry can fail again."""
     _forecasts: Forecasts = field(init=False)
     _obstacles: dict[Address, StartRejection] = field(default_factory=dict)
     """The reason why each schedule's last start was rejected. It outlasts the occurrence, because a frequent schedule
@@ -342,6 +174,10 @@ class StartWork(Work[DueStart]):
             self.wakeup,
             lambda: self.turns.pace.block_s,
             self._abandon_long_events,
+            self._acts_for_creator,
+        )
+        self._failed = FailedExecutions(
+            self.authorization.chain, self.known_execution, self._events.is_watched, self._check_again
         )
 
     # ── Polling for due occurrences ───────────────────────────────────────────────────────────────────
@@ -351,9 +187,31 @@ class StartWork(Work[DueStart]):
         self.head = head.block
 
     def add(self, logged: Any) -> None:
-        """Record that a schedule may have a new latest execution."""
-        if isinstance(logged, LoggedEvent) and isinstance(logged.event, WorkflowExecutionStarted):
-            self._stream_skips.record_start(logged.event.initiator)
+        """Record that a schedule may have a new latest execution, or that an event may need another."""
+        match logged:
+            case LoggedEvent(event=WorkflowExecutionStarted(initiator=initiator)):
+                self._stream_skips.record_start(initiator)
+            case LoggedEvent(event=WorkflowCompleted(execution_id) | WorkflowFailed(execution_id)):
+                self._failed.record_end(execution_id)
+
+    async def reset_from_block(self, first: BlockNumber) -> None:
+        """Look for old events again, because the ends of executions before this block are not dispatched as new."""
+        self._events.catch_up_again()
+
+    async def _acts_for_creator(self, overview: ScheduleOverview) -> bool:
+        trusted = overview.schedule, overview.owner
+        return overview.is_creator_owned or await self.authorization.has_authorized_any(
+            overview.creator, *trusted
+        )
+
+    def _check_again(self, occurrence: Occurrence) -> None:
+        overview = self.find_schedule(occurrence.schedule)
+        if overview is None or overview.awaits is None or occurrence.at < overview.awaits.since:
+            return
+        start = self.starts.track_event(occurrence, self.now)
+        if start.is_started:
+            start.may_restart, start.progress.rechecks, start.progress.next_try = True, 0, self.now
+        self.wakeup.set()
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background tasks that refresh the schedule lists and poll for due occurrences."""
@@ -363,6 +221,7 @@ class StartWork(Work[DueStart]):
             self._poll_timed_schedules(is_own=True),
             self._poll_timed_schedules(is_own=False),
             self._events.run(),
+            self._failed.run(),
             supervise("forecasts", self._refresh_forecasts),
         )
 
@@ -613,11 +472,7 @@ class StartWork(Work[DueStart]):
                 return StartRejection(Reason.NOT_DUE, "The schedule is no longer served.")
             if (rejection := await check_upstream(self.authorization, known.creator, occurrence)) is not None:
                 return rejection
-        ready = await self.schedules.prepare_start(occurrence, self.turns.me)
-        if isinstance(ready, StartOccurrence) and ready.restarted and self.given_up_phases(ready.restarted):
-            detail = f"The handlers of execution 0x{ready.restarted.hex()} gave up, so it is not restarted."
-            return StartRejection(Reason.PERMANENT_ERROR, detail, is_over=True, is_abandoned=True)
-        return ready
+        return await self.schedules.prepare_start(occurrence, self.turns.me, self.authorization.accounts)
 
     def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
         occurrence, before = start.occurrence, start.progress.error
@@ -626,13 +481,19 @@ class StartWork(Work[DueStart]):
                 self._obstacles.pop(occurrence.schedule, None)
             if refusal.skip is not None:
                 self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
-            is_lost = refusal.is_abandoned and (start.may_restart or not start.is_started)
+            is_lost = refusal.is_abandoned and (occurrence, refusal.execution) not in self._reported
+            if is_lost:
+                self._reported[occurrence, refusal.execution] = None
             if is_lost or (refusal.reason is Reason.START_UNAUTHORIZED and not start.is_started):
                 self.log_event(
                     start, "an event starts no execution", refusal.reason, refusal.detail, is_bad=is_lost
                 )
             self.abandoned += is_lost and not self.is_unsponsored(start)
             self._mark_started(start, refusal.may_restart)
+            if refusal.check_in_s is not None:
+                start.progress.next_try = self.now + min(
+                    max(refusal.check_in_s, MIN_RECHECK_S), MAX_RECHECK_INTERVAL_S
+                )
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
         self._obstacles[occurrence.schedule] = refusal

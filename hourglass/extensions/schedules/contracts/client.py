@@ -16,6 +16,7 @@ from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CachedRead, gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.executions.authorization import Accounts
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block, ChainLog
@@ -176,14 +177,14 @@ class EvmSchedules(LogBasedSchedules):
         )
 
     async def prepare_start(
-        self, occurrence: Occurrence, sender: Address
+        self, occurrence: Occurrence, sender: Address, accounts: Accounts | None = None
     ) -> StartOccurrence | StartRejection:
         """Simulate the start of an occurrence. Return the call to send, or the reason for not starting.
 
         The start is also rejected if one of the workflow's operator tables is disabled, because no result could be
         certified.
         """
-        start = await LogBasedSchedules.prepare_start(self, occurrence, sender)
+        start = await LogBasedSchedules.prepare_start(self, occurrence, sender, accounts)
         if isinstance(start, StartOccurrence):
             try:
                 await self._check_tables(occurrence)

@@ -1,7 +1,7 @@
-"""Finds the events that trigger event schedules and their executions, and restarts those that can have no result."""
+"""Finds the events that trigger event schedules, and prepares the starts of all schedules."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
@@ -9,12 +9,15 @@ from typing import NamedTuple
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, first_block_since
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, search_in_ranges
-from hourglass.chain.executions.results import add_origin_topics, read_final_phases
-from hourglass.chain.executions.retries import completed_phases, started_logs_reader
-from hourglass.chain.port import Block, Chain, ChainLog, ExecutionView
+from hourglass.chain.executions.authorization import Accounts
+from hourglass.chain.executions.results import add_origin_topics
+from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart, encode_start
+from hourglass.extensions.schedules.contracts.calls import encode_start
+from hourglass.extensions.schedules.contracts.event_runs import EventRunReader
+from hourglass.extensions.schedules.contracts.event_starts import EventStart
+from hourglass.extensions.schedules.contracts.past_events import catch_up_ages_s, read_past_starts
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
     EventScan,
@@ -30,7 +33,8 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.skips import skips_for_free, was_running_at
 from hourglass.reasons import Reason
-from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
 from hourglass.workflow.schedules.occurrences import next_occurrence_after
 from hourglass.workflow.starting_event import (
@@ -38,10 +42,7 @@ from hourglass.workflow.starting_event import (
     LOGGED_TOPIC_COUNT,
     MAX_GUARDED_RESULT_AGE_S,
     StartingEvent,
-    decode_event_payload,
-    hash_if_oversized,
     is_phase_result_log,
-    max_start_delay_s,
     upstream_trust_of,
 )
 
@@ -51,22 +52,8 @@ MAX_EVENTS_PER_SCAN = 200
 """A scan for one schedule stops once it has found this many events."""
 INITIAL_BLOCK_RANGE = 64
 """Initial number of blocks per log request. The range then adapts to the number of events found."""
-MINING_MARGIN_S = 1_800
-"""Time allowed for a start transaction to wait in the mempool, up to a third of the event's maximum age."""
 ALREADY_STARTED = "AlreadyStarted("
 PAYLOAD_TOO_LARGE = "PayloadTooLarge("
-MAX_PAID_STARTS = 3
-"""Maximum number of executions per event that a schedule pays for.
-
-Executions that started before the event do not count, because operators reject them.
-"""
-INITIAL_BACKOFF_S = 60
-"""Minimum seconds before an event's execution is restarted, counted from the start of the first paid execution.
-
-The delay grows tenfold with each restart.
-"""
-MAX_PAGES = 50
-"""Maximum number of block ranges that one call searches to find an execution that was started before its event."""
 CACHE_SIZE = 10_000
 REREAD_SPAN = BlockSpan(16, 4)
 """The latest blocks that the next scan requests again. A lagging node behind the URL may have omitted their logs."""
@@ -75,8 +62,6 @@ REUSE_S, REUSE_BLOCKS = MAX_GUARDED_RESULT_AGE_S // 3, 128
 
 TriggerLogs = list[tuple[ChainLog, tuple[bytes, ...]]]
 """Logs that trigger a schedule, each with the topics that the schedule's `start` function needs."""
-Simulate = Callable[[bytes], Awaitable[StartOccurrence | StartRejection]]
-"""A function that simulates a call to a schedule. It returns the call to send, or the reason why the call fails."""
 
 
 class _Matches(NamedTuple):
@@ -84,147 +69,6 @@ class _Matches(NamedTuple):
 
     logs: TriggerLogs
     long_events: list[LongEvent]
-
-
-@dataclass(slots=True)
-class EventRestarts:
-    """Prepares restarts for event schedules. Its only state is a cache of data that can be read again from the chain.
-
-    An execution can end without a result because operators were down. Operators also reject an execution that was
-    started before its event occurred.
-    """
-
-    _events: BoundedCache[ExecutionId, StartingEvent | None] = field(
-        default_factory=lambda: BoundedCache(CACHE_SIZE)
-    )
-    _searched_to: BoundedCache[Occurrence, BlockNumber] = field(
-        default_factory=lambda: BoundedCache(CACHE_SIZE)
-    )
-    """For each event, the block at which an unfinished backward search continues.
-
-    The search looks for an execution that was started before the event occurred.
-    """
-
-    async def prepare_restart(
-        self, chain: Chain, occurrence: Occurrence, simulated: Simulate
-    ) -> StartOccurrence | StartRejection:
-        """Prepare a restart for an event that already has an execution, or return the reason not to. Raises
-        `ChainError`.
-        """
-        already_started = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
-        pending = replace(already_started, may_restart=True)
-        starts = await self._starts_since_event(chain, occurrence)
-        latest = (
-            ExecutionId(starts[-1].topics[2])
-            if starts
-            else await self._find_execution_before_event(chain, occurrence)
-        )
-        execution = None if latest is None else await chain.execution(latest)
-        if execution is None:
-            return pending
-        is_early, paid = not starts, sum(map(_is_start_reimbursed, starts))
-        is_running = execution.status is ExecutionStatus.RUNNING
-        has_failed = execution.status is ExecutionStatus.FAILED
-        if paid >= MAX_PAID_STARTS or not (is_running or await _should_restart(chain, execution, is_early)):
-            return replace(already_started, may_restart=is_running, is_abandoned=has_failed)
-        if paid and execution.as_of < execution.started_at + INITIAL_BACKOFF_S * 10 ** (paid - 1):
-            return pending
-        # A running execution may be past its deadline: aggregators time out third parties' executions last.
-        ready = await simulated(encode_restart(execution.execution_id))
-        if has_failed and isinstance(ready, StartRejection) and await completed_phases(chain, execution):
-            return replace(ready, is_abandoned=ready.is_over)
-        if isinstance(ready, StartOccurrence):
-            return replace(ready, restarted=execution.execution_id)
-        if not is_running:
-            return ready
-        if is_early or (not _is_start_reimbursed(starts[-1]) and await _has_stream(chain, execution)):
-            # Schedules of earlier releases revert here, and are restarted once the execution has failed.
-            ready = await simulated(encode_replace(execution.execution_id))
-            if isinstance(ready, StartOccurrence) or ready.reason is Reason.SCHEDULE_UNPAID:
-                return ready
-        return pending
-
-    async def _starts_since_event(self, chain: Chain, occurrence: Occurrence) -> list[ChainLog]:
-        """Return the schedule's `Started` logs for the event, from the event's block on."""
-        assert occurrence.event is not None
-        read, head = (
-            started_logs_reader(chain, occurrence.schedule, occurrence.event),
-            (await chain.head()).number,
-        )
-        found: list[ChainLog] = []
-        async for _, logs in search_in_ranges(read, BlockNumber(occurrence.at), head):
-            found += [log for log in logs if await self._matches_occurrence(chain, log, occurrence)]
-        return found
-
-    async def _find_execution_before_event(self, chain: Chain, occurrence: Occurrence) -> ExecutionId | None:
-        """Search backward for an execution that was started for this event before the event occurred.
-
-        Returns the latest such execution, or None. An unfinished search also returns None, and continues on the next
-        call.
-        """
-        assert occurrence.event is not None
-        read, pages = started_logs_reader(chain, occurrence.schedule, occurrence.event), 0
-        first = await chain.start_block()
-        last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
-        async for start, logs in search_in_ranges(read, first, last, newest_first=True):
-            for log in reversed(logs):
-                if await self._matches_occurrence(chain, log, occurrence):
-                    return ExecutionId(log.topics[2])
-            pages += 1
-            if pages == MAX_PAGES:
-                self._searched_to[occurrence] = BlockNumber(start - 1)
-                break
-        return None
-
-    async def _matches_occurrence(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
-        """Return True if the `Started` log refers to exactly this event, and not to another event in the same
-        transaction.
-        """
-        execution_id, event = ExecutionId(started.topics[2]), occurrence.event
-        assert event is not None
-        if execution_id not in self._events:
-            execution = await chain.execution(execution_id)
-            if execution is None:
-                return False
-            self._events[execution_id] = decode_event_payload(execution.payload)
-        return self._events[execution_id] == hash_if_oversized(event)
-
-
-async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
-    """Return True if the execution's workflow has a stream phase.
-
-    Operators refuse to run a stream if a third party triggered the schedule. Such an execution may therefore need a
-    restart.
-    """
-    workflow = await chain.workflow(execution.workflow_id)
-    return workflow is not None and any(phase.is_stream for phase in workflow.definition.phases)
-
-
-async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:
-    """Return True if an event's ended execution should be replaced by a new execution.
-
-    A failed execution is replaced, and a cancelled execution is not. A completed execution is replaced in two cases:
-
-    - The execution was started before its event occurred (`is_early`).
-    - A phase timed out, and no phase has a result.
-    """
-    if ended.status is not ExecutionStatus.COMPLETED:
-        return ended.status is ExecutionStatus.FAILED
-    if is_early:
-        return True
-    # With `on_failure="continue"`, an execution completes even if operators were down, so look for a timed-out phase. A
-    # skipped phase is a valid outcome.
-    statuses = {phase.status for phase in (await read_final_phases(chain, ended)).values()}
-    return PhaseStatus.TIMED_OUT in statuses and PhaseStatus.COMPLETED not in statuses
-
-
-def _is_start_reimbursed(started: ChainLog) -> bool:
-    """Return True if the schedule paid for this start. Only paid starts count toward `MAX_PAID_STARTS`."""
-    match load_contract("EventSchedule").event(list(started.topics), started.data):
-        case _, {"spent": spent}:
-            return bool(spent)
-        case _:
-            return False
 
 
 @dataclass(slots=True)
@@ -245,7 +89,11 @@ class LogBasedSchedules(Schedules, ABC):
         default_factory=lambda: BoundedCache(CACHE_SIZE), init=False
     )
     """For each schedule, the first block, the head and the logs of the last scan that reached the head."""
-    _restarts: EventRestarts = field(default_factory=EventRestarts, init=False)
+    _runs: EventRunReader = field(default_factory=EventRunReader, init=False)
+    _workflows: BoundedCache[Address, tuple[Address, str]] = field(
+        default_factory=lambda: BoundedCache(CACHE_SIZE), init=False
+    )
+    """The creator and the name of each event schedule's workflow."""
     _results: BoundedCache[tuple[bytes, ...], tuple[bytes, ...]] = field(
         default_factory=lambda: BoundedCache(MAX_RESULTS), init=False
     )
@@ -287,14 +135,14 @@ class LogBasedSchedules(Schedules, ABC):
         )
 
     async def prepare_start(
-        self, occurrence: Occurrence, sender: Address
+        self, occurrence: Occurrence, sender: Address, accounts: Accounts | None = None
     ) -> StartOccurrence | StartRejection:
         """Simulate the start or restart of an occurrence. Return the call to send or the reason why it would fail."""
-        found = await self._start_or_restart(occurrence, sender)
+        if occurrence.event is not None:
+            return await self._prepare_event_start(occurrence, sender, accounts)
+        found = await self.simulate(sender, occurrence.schedule, encode_start(occurrence))
         if isinstance(found, StartRejection) and found.is_over:
             return found
-        if occurrence.event is not None:
-            return await self._check_event_age(occurrence) or found
         if (skip := await self._find_skip(occurrence)) is None:
             return found
         detail = f"StillRunning(0x{skip.execution_id.hex()})"
@@ -312,38 +160,59 @@ class LogBasedSchedules(Schedules, ABC):
             else None
         )
 
-    async def _start_or_restart(
-        self, occurrence: Occurrence, sender: Address
+    async def _prepare_event_start(
+        self, occurrence: Occurrence, sender: Address, accounts: Accounts | None
     ) -> StartOccurrence | StartRejection:
-        simulated = partial(self.simulate, sender, occurrence.schedule)
-        found = await simulated(encode_start(occurrence))
-        if occurrence.event is None or (isinstance(found, StartRejection) and not found.is_over):
-            return found
+        schedule = occurrence.schedule
+        simulate, read_version = (
+            partial(self.simulate, sender, schedule),
+            partial(self._latest_version, schedule),
+        )
+        start = EventStart(self.chain, accounts, self._runs, occurrence, simulate, read_version)
+        found = await simulate(encode_start(occurrence))
+        if isinstance(found, StartRejection) and not found.is_over:
+            return await start.check_first() or found
         if isinstance(found, StartRejection) and found.detail.startswith(PAYLOAD_TOO_LARGE):
             # The first two builds of the schedule hash no data, so they also reject events that a scan lets through.
             return replace(found, reason=Reason.EVENT_TOO_LONG, is_abandoned=True)
-        if await self.minimum_event_value(occurrence.schedule) is None:
-            return found if isinstance(found, StartRejection) else replace(found, is_paid=False)
-        if isinstance(found, StartRejection) and found.detail.startswith(ALREADY_STARTED):
-            return await self._restarts.prepare_restart(self.chain, occurrence, simulated)
-        return found
+        is_first_release = await self.minimum_event_value(schedule) is None
+        if isinstance(found, StartOccurrence):
+            return await start.check_first() or replace(found, is_paid=found.is_paid and not is_first_release)
+        if is_first_release or not found.detail.startswith(ALREADY_STARTED):
+            return found
+        return await start.prepare_next()
 
-    async def _check_event_age(self, occurrence: Occurrence) -> StartRejection | None:
-        """Return a rejection if the event is too old to start an execution.
+    async def _latest_version(self, schedule: Address) -> RegisteredWorkflow | None:
+        if schedule not in self._workflows:
+            for overview in await self.read_overviews([schedule], for_events=True):
+                self._workflows[schedule] = overview.creator, overview.workflow
+        if (workflow := self._workflows.get(schedule)) is None:
+            raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have schedule {schedule} yet.")
+        return await self.chain.latest_workflow(*workflow)
 
-        Operators refuse executions for old events. The check includes the time that the transaction needs to be mined.
-        """
-        head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
-        if block is None:
-            raise ChainError(
-                Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {occurrence.at} yet."
-            )
-        age_s = head.timestamp - block.timestamp
-        limit_s = max_start_delay_s(occurrence.event.topics if occurrence.event else ())
-        if age_s <= limit_s - min(MINING_MARGIN_S, limit_s // 3):
-            return None
-        detail = f"The event in block {block.number} is {age_s} s old; the limit is {limit_s} s."
-        return StartRejection(Reason.EVENT_TOO_OLD, detail, is_over=True, is_abandoned=True)
+    async def scan_past_events(
+        self, schedule: EventSchedule, before: BlockNumber
+    ) -> AsyncIterator[Occurrence]:
+        """Yield the events before a block that may still need an execution, oldest first."""
+        if before <= schedule.since or (version := await self._latest_version(schedule.address)) is None:
+            return
+        head, last = await self.chain.head(), BlockNumber(before - 1)
+        unstarted_from, first = [
+            await first_block_since(self.chain, head, head.timestamp - age_s, schedule.since)
+            for age_s in catch_up_ages_s(version.definition, schedule.topics)
+        ]
+        read, starts = partial(self.chain.logs_matching, schedule.emitter, _wanted_topics(schedule)), None
+        async for _, logs in search_in_ranges(read, first, last):
+            for transaction, triggers in _by_transaction((await self._match(schedule, logs)).logs).items():
+                starts = starts or await read_past_starts(
+                    self.chain, schedule.address, version.definition, first
+                )
+                is_alive = triggers[0][0].block >= unstarted_from or starts.has_any(transaction)
+                if is_alive and not starts.has_served(transaction, len(triggers)):
+                    for found in _to_occurrences(
+                        schedule, triggers, await self.chain.transaction_logs(transaction)
+                    ):
+                        yield found
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
         """Find the events that trigger the given schedules.
@@ -352,7 +221,7 @@ class LogBasedSchedules(Schedules, ABC):
         """
         newest = await self.scan_head()
         waiting = tuple(waiting)
-        found, long_events = [], []
+        found, long_events = list[Occurrence](), list[LongEvent]()
         through = newest.number
         earliest = await self._catch_up_start_block(newest, waiting) if since is None else since
         for schedule in waiting:
@@ -362,18 +231,11 @@ class LogBasedSchedules(Schedules, ABC):
                 self._scans[schedule] = first, newest, matches
             through = min(through, last)
             long_events += matches.long_events
-            topics = dict(matches.logs)
-            by_transaction: dict[TxHash, list[ChainLog]] = {}
-            for log, _ in matches.logs:
-                by_transaction.setdefault(log.tx_hash, []).append(log)
             known = self._transaction_logs.get(schedule.address, {})
             self._transaction_logs[schedule.address] = kept = {}
-            for tx_hash, wanted in by_transaction.items():
-                kept[tx_hash] = all_logs = await self._logs_of_transaction(tx_hash, wanted, known)
-                for index, log in enumerate(all_logs):
-                    if log in wanted:
-                        event = StartingEvent(log.emitter, tx_hash, index, topics[log], log.data)
-                        found.append(Occurrence(schedule.address, log.block, event))
+            for tx_hash, triggers in _by_transaction(matches.logs).items():
+                kept[tx_hash] = await self._logs_of_transaction(tx_hash, [log for log, _ in triggers], known)
+                found += _to_occurrences(schedule, triggers, kept[tx_hash])
         return EventScan(through, tuple(found), earliest, tuple(long_events))
 
     async def _catch_up_start_block(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
@@ -415,9 +277,7 @@ class LogBasedSchedules(Schedules, ABC):
         The scan stops after `MAX_EVENTS_PER_SCAN` events, because anyone can create a schedule for a very busy
         contract. Long events do not count, so that they cannot hold back the events after them.
         """
-        is_result_trigger, trust = is_phase_result_log(schedule.topics), upstream_trust_of(schedule.topics)
-        wanted = schedule.topics[:1] if is_result_trigger else schedule.topics
-        earliest = first
+        wanted, earliest = _wanted_topics(schedule), first
         (found, long_events), first = await self._reuse_last_scan(schedule, earliest, head)
         # A scan that reuses nothing asks the endpoint, because it must find what the watcher's query has omitted.
         is_reusing = first > earliest
@@ -429,20 +289,27 @@ class LogBasedSchedules(Schedules, ABC):
                 logs = await self.logs(schedule.emitter, wanted, first, last)
             self._blocks[schedule.address] = _next_range_size(size, last - first + 1, len(logs))
             first = BlockNumber(last + 1)
-            for log in logs:
-                if not meets_minimum(schedule.at_least, log):
-                    continue
-                if (long_event := LongEvent.from_log(log)) is not None:
-                    long_events.append(long_event)
-                    continue
-                if not is_result_trigger:
-                    found.append((log, log.topics))
-                    continue
-                topics = await self._topics_with_origin(log)
-                if topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:EXTENDED_TOPIC_COUNT]:
-                    found.append((log, topics + (trust.topics if trust else ())))
+            matches = await self._match(schedule, logs)
+            found += matches.logs
+            long_events += matches.long_events
             del long_events[:-MAX_EVENTS_PER_SCAN]
         return _Matches(found, long_events), BlockNumber(first - 1)
+
+    async def _match(self, schedule: EventSchedule, logs: Iterable[ChainLog]) -> _Matches:
+        """Apply the parts of a schedule's filter that a log query cannot express."""
+        matches, trust = _Matches([], []), upstream_trust_of(schedule.topics)
+        for log in logs:
+            if not meets_minimum(schedule.at_least, log):
+                continue
+            if (long_event := LongEvent.from_log(log)) is not None:
+                matches.long_events.append(long_event)
+            elif not is_phase_result_log(schedule.topics):
+                matches.logs.append((log, log.topics))
+            else:
+                topics = await self._topics_with_origin(log)
+                if topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:EXTENDED_TOPIC_COUNT]:
+                    matches.logs.append((log, topics + (trust.topics if trust else ())))
+        return matches
 
     async def _reuse_last_scan(
         self, schedule: EventSchedule, first: BlockNumber, head: Block
@@ -485,6 +352,32 @@ class LogBasedSchedules(Schedules, ABC):
         """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
         return [log async for _, page in search_in_ranges(read, first, last) for log in page]
+
+
+def _wanted_topics(schedule: EventSchedule) -> tuple[bytes | None, ...]:
+    """Return the log filter. A result's other topics are not logged."""
+    return schedule.topics[:1] if is_phase_result_log(schedule.topics) else schedule.topics
+
+
+def _by_transaction(triggers: TriggerLogs) -> dict[TxHash, TriggerLogs]:
+    grouped: dict[TxHash, TriggerLogs] = {}
+    for log, topics in triggers:
+        grouped.setdefault(log.tx_hash, []).append((log, topics))
+    return grouped
+
+
+def _to_occurrences(
+    schedule: EventSchedule, triggers: TriggerLogs, all_logs: Iterable[ChainLog]
+) -> list[Occurrence]:
+    """Return one transaction's triggers with their positions among all of its logs."""
+    topics, transaction = dict(triggers), triggers[0][0].tx_hash
+    return [
+        Occurrence(
+            schedule.address, log.block, StartingEvent(log.emitter, transaction, index, topics[log], log.data)
+        )
+        for index, log in enumerate(all_logs)
+        if log in topics
+    ]
 
 
 def _next_range_size(size: int, blocks: int, logs: int) -> int:

@@ -1,10 +1,11 @@
 """Interface and data types for the `Schedules` contract, which determines when scheduled executions are due."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.executions.authorization import Accounts
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.port import ChainLog
 from hourglass.extensions.schedules.contracts.budget import Demand, Funding, Usage
@@ -14,10 +15,9 @@ from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Schedule
 from hourglass.workflow.starting_event import MAX_DATA_BYTES, StartingEvent
 
 CATCH_UP_S = 24_000
-"""Seconds of chain history that an aggregator scans for trigger events at startup.
+"""Seconds of chain history in which an aggregator checks every trigger event at startup.
 
-If all aggregators are down for longer, the older events start no executions. The value is kept small because every
-restart checks each event in this period again.
+The older events of a schedule that acts for its workflow's creator follow in the background, and in bulk.
 """
 MAX_WATCHED = 100
 """Maximum number of event schedules that an aggregator serves.
@@ -97,6 +97,10 @@ class StartRejection:
     skip: Skip | None = None
     is_abandoned: bool = False
     """True if an event has no successful execution, and will not get one."""
+    execution: ExecutionId | None = None
+    """The event's execution that the rejection is about."""
+    check_in_s: int | None = None
+    """The seconds after which the verdict changes by itself, if it does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,6 +302,10 @@ class Schedules(Protocol):
         """
         ...
 
+    def scan_past_events(self, schedule: EventSchedule, before: BlockNumber) -> AsyncIterator[Occurrence]:
+        """Yield the events before a block that may still need an execution, oldest first."""
+        ...
+
     async def started_executions(
         self, waiting: tuple[EventSchedule, ...], starter: Address
     ) -> tuple[StartedExecution, ...]:
@@ -315,12 +323,13 @@ class Schedules(Protocol):
         ...
 
     async def prepare_start(
-        self, occurrence: Occurrence, sender: Address
+        self, occurrence: Occurrence, sender: Address, accounts: Accounts | None = None
     ) -> StartOccurrence | StartRejection:
         """Simulate the start of an occurrence. Return the call to send, or the reason why the start would fail.
 
-        An event may already have an execution that ended without a result, or that was started before the event. The
-        returned call then restarts that execution. No call is returned for an execution that operators would reject.
+        An event may already have an execution that missed a phase, or that was started before the event. The returned
+        call then restarts or resumes it. No call is returned for an execution that operators would reject. Without
+        `accounts`, no dismissal is seen, and nothing is resumed.
         """
         ...
 

@@ -92,13 +92,11 @@ async def _diagnose_starts(
                 sentence = f"{status.sentence} The latest event {outcome}. {rejection.detail}"
                 status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
             return ScheduleReport(overview, runs, status)
-        ready = await schedules.prepare_start(occurrence, sender)
+        ready = await schedules.prepare_start(occurrence, sender, authorization.accounts)
         if not isinstance(ready, StartRejection):
             status = describe_schedule(overview, now, due)
             if ready.restarted is not None:
-                note = (
-                    f"Its execution 0x{ready.restarted.hex()} failed. No restart follows a `PermanentError`."
-                )
+                note = f"It follows execution 0x{ready.restarted.hex()}, which missed a phase."
                 status = replace(status, sentence=f"{status.sentence} {note}")
             return ScheduleReport(overview, runs, status)
         if ready.skip is not None:

@@ -10,7 +10,7 @@ from support.chain.event_schedules import due_occurrences, event_schedules
 from support.chain.shared_chain import SharedChain
 
 from agent.rules.starting_event_checks import StartingEventChecks
-from aggregator.extensions.schedules.jobs.starts import MissedRuns
+from aggregator.extensions.schedules.jobs.missed_runs import MissedRuns
 from hourglass import Context, Workflow, at_time
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import CallContract, CheckPhaseTimeout, Receipt
@@ -22,7 +22,7 @@ from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.schedule_rows import schedule_details
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts import events as restarts
+from hourglass.extensions.schedules.contracts import event_runs
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,
     build_create_for_events_call,
@@ -710,7 +710,7 @@ async def test_an_early_start_that_completed_without_a_result_is_restarted(
 async def test_an_early_start_is_found_however_many_blocks_before_its_event(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restarts, "MAX_PAGES", 1)
+    monkeypatch.setattr(event_runs, "MAX_PAGES", 1)
     monkeypatch.setattr(block_ranges, "sparse_search_range_size", lambda: RangeSize(1))
     _, occurrence = await started_early(scene)
     await scene.world.advance(1)

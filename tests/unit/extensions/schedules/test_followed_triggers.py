@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 from support.chain.log_node import HEAD, MACHINE, LogNode
 
-from aggregator.extensions.schedules.jobs.starts import REORG_WINDOW
+from aggregator.extensions.schedules.jobs.event_reader import REORG_WINDOW
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.followed_logs import IDLE_BLOCKS, KEPT_BLOCKS, MAX_LOGS_PER_BLOCK

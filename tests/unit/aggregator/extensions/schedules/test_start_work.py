@@ -110,6 +110,10 @@ class Contract:
         self.asked[one.address] += 1
         return EventScan(BlockNumber(2_000), self.happen.get(one.address, ()), long_events=self.long_events)
 
+    async def scan_past_events(self, schedule, before):
+        for occurrence in ():
+            yield occurrence
+
     def _answer(self, question: object) -> None:
         if question in self.fails:
             raise ChainError(Reason.ENDPOINT_REFUSED, "out of gas")
@@ -129,7 +133,7 @@ class Contract:
         )
 
     async def prepare_start(
-        self, occurrence: Occurrence, sender: Address
+        self, occurrence: Occurrence, sender: Address, accounts: object = None
     ) -> StartOccurrence | StartRejection:
         self.calls.append((sender, occurrence))
         if occurrence in self.started:

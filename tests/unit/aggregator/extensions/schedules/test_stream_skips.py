@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aggregator.extensions.schedules.jobs.starts import StreamSkips
+from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.extensions.schedules.contracts.port import Skip
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import Overlap, Schedule

@@ -1,0 +1,221 @@
+"""Turns what an event needs (`hourglass/workflow/execution/recovery.py`) into a call to its schedule."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+
+from hourglass.chain.block_time import require_block
+from hourglass.chain.executions.authorization import Accounts, Authorization
+from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.chain.executions.event_life import read_event_life_s
+from hourglass.chain.executions.resuming import objection_to_automatic_resume
+from hourglass.chain.executions.retries import as_retry_of
+from hourglass.chain.port import Chain, ExecutionView
+from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart, encode_start
+from hourglass.extensions.schedules.contracts.event_runs import EventRunReader, FoundRun
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution.recovery import (
+    MAX_FAILED_EXECUTIONS,
+    EventFacts,
+    Need,
+    Step,
+    find_need,
+    wait_after_failures_s,
+)
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.identifiers import BlockNumber
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, max_start_delay_s
+
+MINING_MARGIN_S = 1_800
+"""Time allowed for a start transaction to wait in the mempool, up to a third of the event's life."""
+FRESH_S = 120
+"""The age up to which an event starts without further reads. Nobody has dismissed it yet, and operators check too."""
+SERVED = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
+PENDING = replace(SERVED, may_restart=True)
+DISMISSED = StartRejection(Reason.EXECUTION_CANCELLED, "Its author has given the event up.", is_over=True)
+
+Prepared = StartOccurrence | StartRejection
+
+
+@dataclass(frozen=True, slots=True)
+class EventStart:
+    """Prepares one event's next execution. Every method may raise ChainError."""
+
+    chain: Chain
+    accounts: Accounts | None
+    """None if the node knows no `Deliveries` contract. It then sees no dismissal, and resumes nothing."""
+    reader: EventRunReader
+    occurrence: Occurrence
+    simulate: Callable[[bytes], Awaitable[Prepared]]
+    """Simulates a call to the event's schedule."""
+    read_latest_version: Callable[[], Awaitable[RegisteredWorkflow | None]]
+
+    @property
+    def _event(self) -> StartingEvent:
+        assert self.occurrence.event is not None
+        return self.occurrence.event
+
+    async def check_first(self) -> StartRejection | None:
+        """Return why an event without an execution must not start, or None."""
+        event_time, now = await self._read_times()
+        if now - event_time <= FRESH_S:
+            return None
+        return self._check_need(await self._find_need((), event_time, now), event_time, now)
+
+    async def prepare_next(self) -> Prepared:
+        """Return the call that restarts or resumes an event that has an execution, or the reason to send none."""
+        found = await self.reader.read(self.chain, self.accounts, self.occurrence)
+        if not found:
+            return await self._replace_early()
+        latest = found[-1]
+        is_running = latest.view.status is ExecutionStatus.RUNNING
+        if is_running and latest.run.is_sponsored:
+            return await self._restart_overdue(found)
+        if is_running and not _is_retry(latest.view):
+            return await self._replace_strangers(latest)
+        event_time, now = await self._read_times()
+        need = await self._find_need(found, event_time, now)
+        if rejection := self._check_need(need, event_time, now) or await self._check_resume(found, need):
+            last_own = next((each for each in reversed(found) if each.run.is_sponsored), latest)
+            return replace(rejection, execution=last_own.view.execution_id)
+        if is_running:
+            return await self._replace(latest.view)
+        if latest.run.results:
+            retry = replace(self.occurrence, event=as_retry_of(latest.view.execution_id, self._event))
+            return await self._follow(latest.view, encode_start(retry))
+        return await self._follow(latest.view, encode_restart(latest.view.execution_id))
+
+    async def _read_times(self) -> tuple[int, int]:
+        block = await require_block(self.chain, BlockNumber(self.occurrence.at))
+        return block.timestamp, (await self.chain.head()).timestamp
+
+    async def _find_need(self, found: Sequence[FoundRun], event_time: int, now: int) -> Need:
+        event = self._event
+        facts = EventFacts(
+            event_time, event.topics, max_start_delay_s(event.topics), [each.run for each in found]
+        )
+        need = find_need(facts, now)
+        if need.step in (Step.WAIT, Step.NOTHING, Step.DISMISSED) or not (
+            latest := await self.read_latest_version()
+        ):
+            return need
+        dismissal = dismissal_address(latest.definition.name, event.transaction_hash, event.index)
+        is_dismissed = self.accounts is not None and await self.accounts.is_trusted(latest.creator, dismissal)
+        life_s = await read_event_life_s(self.chain, latest, event.topics, event_time)
+        return find_need(replace(facts, life_s=life_s, is_dismissed=is_dismissed), now)
+
+    @staticmethod
+    def _check_need(need: Need, event_time: int, now: int) -> StartRejection | None:
+        """Return None if the need calls for an execution now."""
+        match need.step:
+            case Step.WAIT:
+                return PENDING
+            case Step.NOTHING:
+                return SERVED
+            case Step.DISMISSED:
+                return DISMISSED
+            case Step.LOST:
+                return StartRejection(
+                    need.reason or Reason.EVENT_TOO_OLD, need.detail, is_over=True, is_abandoned=True
+                )
+        life_s = need.not_after - event_time
+        # The event counts as lost only once nobody can start it, or its author might pay twice.
+        if max(now, need.not_before) > need.not_after - min(MINING_MARGIN_S, life_s // 3):
+            detail = f"The event is {now - event_time} s old; the limit is {life_s} s."
+            return replace(
+                PENDING, reason=Reason.EVENT_TOO_OLD, detail=detail, check_in_s=need.not_after + 1 - now
+            )
+        return replace(PENDING, check_in_s=need.not_before - now) if now < need.not_before else None
+
+    async def _check_resume(self, found: Sequence[FoundRun], need: Need) -> StartRejection | None:
+        """Return a rejection if operators would refuse an aggregator's execution after these results."""
+        if not (with_results := [each.view for each in found if each.run.results]):
+            return None
+        reason = need.reason or Reason.RETRY_REFUSED
+        if self.accounts is None:
+            detail = f"{need.detail} This aggregator cannot resume it without `chain.deliveries`."
+            return StartRejection(reason, detail, is_over=True, is_abandoned=True)
+        if (
+            objection := await objection_to_automatic_resume(self.chain, with_results, self.accounts)
+        ) is None:
+            return None
+        if objection.is_final:
+            return StartRejection(
+                reason, f"{need.detail} {objection.detail}", is_over=True, is_abandoned=True
+            )
+        return replace(PENDING, detail=objection.detail, check_in_s=FRESH_S // 2)
+
+    async def _follow(self, ended: ExecutionView, data: bytes) -> Prepared:
+        ready = await self.simulate(data)
+        if isinstance(ready, StartOccurrence):
+            return replace(ready, restarted=ended.execution_id)
+        if ready.is_over:
+            # Another execution has followed, whose start this node has not seen.
+            self.reader.forget()
+            return PENDING
+        return ready
+
+    async def _replace_early(self) -> Prepared:
+        """Replace an execution that was started before its event, which operators refuse."""
+        early = await self.reader.find_early_execution(self.chain, self.occurrence)
+        if (view := None if early is None else await self.chain.execution(early)) is None:
+            self.reader.forget()
+            return PENDING
+        if view.status is ExecutionStatus.CANCELLED:
+            return DISMISSED
+        ready = await self.simulate(encode_restart(view.execution_id))
+        if isinstance(ready, StartRejection) and view.status is ExecutionStatus.RUNNING:
+            ready = await self._replace(view)
+        elif isinstance(ready, StartRejection) and ready.is_over:
+            # Agents of earlier releases sign early executions, and the contract restarts none that has a result.
+            return replace(
+                ready, is_abandoned=view.status is ExecutionStatus.FAILED, execution=view.execution_id
+            )
+        return (
+            ready
+            if isinstance(ready, StartRejection) and ready.is_over
+            else await self.check_first() or ready
+        )
+
+    async def _restart_overdue(self, found: Sequence[FoundRun]) -> Prepared:
+        """Restart the overdue execution of a third party's schedule, whose timeout an aggregator may never pay for."""
+        running, paid = found[-1], sum(each.run.is_sponsored for each in found)
+        shortest_s = min(phase.timeout_s for phase in running.version.definition.phases)
+        age_s = running.view.as_of - running.view.started_at
+        if paid >= MAX_FAILED_EXECUTIONS or age_s <= max(shortest_s, wait_after_failures_s(paid) - 1):
+            return PENDING
+        # The restart would also end a timeout that an aggregator withholds during an outage.
+        if await Authorization(self.chain, self.accounts).acts_for_creator(
+            running.version.creator, self.occurrence.schedule
+        ):
+            return PENDING
+        ready = await self.simulate(encode_restart(running.view.execution_id))
+        if isinstance(ready, StartRejection):
+            return PENDING
+        return await self.check_first() or replace(ready, restarted=running.view.execution_id)
+
+    async def _replace_strangers(self, running: FoundRun) -> Prepared:
+        """Replace a third party's execution if it is overdue, or has a stream, which operators refuse to run for it."""
+        # Aggregators time out third parties' executions last, but `restart` does that itself.
+        ready = await self.simulate(encode_restart(running.view.execution_id))
+        if isinstance(ready, StartRejection):
+            has_stream = any(phase.is_stream for phase in running.version.definition.phases)
+            ready = await self._replace(running.view) if has_stream else PENDING
+        return (
+            ready
+            if isinstance(ready, StartRejection) and ready.is_over
+            else await self.check_first() or ready
+        )
+
+    async def _replace(self, running: ExecutionView) -> Prepared:
+        # Schedules of earlier releases revert here, and are restarted once the execution has failed.
+        ready = await self.simulate(encode_replace(running.execution_id))
+        return (
+            ready if isinstance(ready, StartOccurrence) or ready.reason is Reason.SCHEDULE_UNPAID else PENDING
+        )
+
+
+def _is_retry(execution: ExecutionView) -> bool:
+    event = decode_event_payload(execution.payload)
+    return event is not None and event.is_retry
