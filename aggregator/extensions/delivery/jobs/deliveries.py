@@ -475,6 +475,7 @@ class DeliveryWork(Work[PendingDelivery]):
         consumer = self.pending.get_consumer(workflow, arguments.phase_index)
         if consumer is None or self.now < self._same_block_backoff.retry_at(consumer.account):
             return
+        began_at = self.now
         try:
             if await self._may_be_void(arguments, workflow, consumer.account):
                 return
@@ -490,7 +491,7 @@ class DeliveryWork(Work[PendingDelivery]):
                 await asyncio.sleep(MEMPOOL_POLL_INTERVAL_S)
         except ChainError as error:
             if isinstance(error, RevertedError) and error.was_mined:
-                self._same_block_backoff.record_failure(consumer.account, self.now)
+                self._same_block_backoff.record_failure(consumer.account, self.now, began_at)
 
     async def _may_be_void(
         self, arguments: DeliveryArguments, workflow: WorkflowId, consumer: Address

@@ -22,6 +22,7 @@ from aggregator.extensions.schedules.jobs.forecasts import Forecasts
 from aggregator.extensions.schedules.jobs.missed_runs import MissedRuns
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from aggregator.extensions.schedules.jobs.pending_actions import DELIVERY_POLL_S, PendingActions
+from aggregator.extensions.schedules.jobs.start_budget import StartBudget
 from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
 from aggregator.leader_rotation import (
     MAX_RECHECK_INTERVAL_S,
@@ -155,6 +156,7 @@ class StartWork(Work[DueStart]):
     )
     """The events that this node has reported as lost, each with its last execution. A retry can fail again."""
     _forecasts: Forecasts = field(init=False)
+    _budget: StartBudget = field(init=False)
     _obstacles: dict[Address, StartRejection] = field(default_factory=dict)
     """The reason why each schedule's last start was rejected. It outlasts the occurrence, because a frequent schedule
     gets new occurrences during its backoff.
@@ -165,6 +167,7 @@ class StartWork(Work[DueStart]):
 
     def __post_init__(self) -> None:
         self._forecasts = Forecasts(self.schedules)
+        self._budget = StartBudget(self.schedules, self.starts, self.turns, self.find_schedule)
         self._missed = MissedRuns(self.schedules, self.authorization.chain)
         self._stream_skips = StreamSkips(self.schedules)
         self._events = EventReader(
@@ -189,8 +192,9 @@ class StartWork(Work[DueStart]):
     def add(self, logged: Any) -> None:
         """Record that a schedule may have a new latest execution, or that an event may need another."""
         match logged:
-            case LoggedEvent(event=WorkflowExecutionStarted(initiator=initiator)):
-                self._stream_skips.record_start(initiator)
+            case LoggedEvent(event=WorkflowExecutionStarted() as started):
+                self._stream_skips.record_start(started.initiator)
+                self._budget.record_start(started)
             case LoggedEvent(event=WorkflowCompleted(execution_id) | WorkflowFailed(execution_id)):
                 self._failed.record_end(execution_id)
 
@@ -424,6 +428,9 @@ class StartWork(Work[DueStart]):
     async def process_item(self, start: DueStart) -> None:
         """Simulate the start and send it if the simulation succeeds."""
         occurrence, schedule = start.occurrence, start.occurrence.schedule
+        began_at = self.now
+        if await self._budget.still_holds(start):
+            return
         try:
             ready = await self._prepare_start(occurrence)
             start.rejection = ready if isinstance(ready, StartRejection) else None
@@ -436,7 +443,7 @@ class StartWork(Work[DueStart]):
                 start.progress.since = self.now
                 start.progress.next_try = self.now + DELIVERY_POLL_S
                 return
-            if self.stopping.is_set():
+            if await self._budget.holds(start) or self.stopping.is_set():
                 return
             if occurrence.event is not None and self.turns.me not in self.turns.allowlist:
                 # The contract reimburses only aggregators on the state machine's allowlist.
@@ -446,7 +453,7 @@ class StartWork(Work[DueStart]):
             if error.was_mined:
                 # Usually another aggregator was faster, but an owner could also cause reverts on purpose to waste our
                 # gas.
-                self._revert_backoff.record_failure(self._backoff_key(schedule), self.now)
+                self._revert_backoff.record_failure(self._backoff_key(schedule), self.now, began_at)
             if error.error_name not in TERMINAL_ERRORS:
                 raise
             self._mark_started(start, may_restart=occurrence.event is not None)

@@ -175,10 +175,8 @@ async def _read_ended(
 async def _read_consumers(accounts: Accounts | None, version: RegisteredWorkflow) -> frozenset[PhaseIndex]:
     if accounts is None:
         return frozenset()
-    indices = map(PhaseIndex, range(len(version.definition.phases)))
-    return frozenset(
-        [index for index in indices if await accounts.find_consumed([(version.workflow_id, index)])]
-    )
+    phases = [(version.workflow_id, PhaseIndex(index)) for index in range(len(version.definition.phases))]
+    return frozenset(index for _, index in await accounts.read_named_consumers(phases))
 
 
 def is_start_reimbursed(started: ChainLog) -> bool:
