@@ -177,7 +177,7 @@ class Broadcaster:
             tracked.abandon(ChainError(Reason.TRANSACTION_FAILED, detail))
 
     def _is_fee_raise_useless(self, tracked: TrackedNonce, last: SentTransaction, quote: FeeQuote) -> bool:
-        """Return True for a private cancellation that pays the market's fees, and that many raises did not get mined."""
+        """Return True for a private cancellation that pays the market's fees, but is unmined after many raises."""
         tip_wei = quote.priority_fee_wei
         return (
             self.nonces.is_private

@@ -85,6 +85,10 @@ async def change_account(
             "--password-file", help="File that contains the password of the new account's keystore."
         ),
     ] = None,
+    force: Annotated[
+        bool,
+        typer.Option("--force", help="Finish the move even if a gas deposit then pays no aggregator."),
+    ] = False,
     yes: YesOption = False,
 ) -> None:
     """Move an aggregator to a new account. Run this command twice.
@@ -92,13 +96,15 @@ async def change_account(
     The first run adds the new account to the state machine's aggregator list. Stop the aggregator, then run the command
     again to transfer the ether and fee credit and to remove the old account from the list. Other aggregators keep
     running throughout.
+
+    While an author's gas deposit pays only the old account, the second run changes nothing and exits with 5.
     """
     # Imported lazily, because a running node does not need this module.
     from hourglass.cli.nodes.aggregator_account import change_account as change
 
     new = load_account(KeyConfig(file=keystore, password_file=password_file)).address
     present = load_account(KeyConfig(file=former, password_file=former_password_file))
-    await change(context, present, new, yes, context.output)
+    await change(context, present, new, yes, context.output, force)
 
 
 async def _run(path: Path | None, stop: ShutdownRequest) -> None:

@@ -8,6 +8,7 @@ from hourglass.chain.contracts.roles import ROLES, has_role
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
 from hourglass.errors import ChainError
+from hourglass.operations.admin.stale_deposits import StaleDeposit, find_stale_deposits
 from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.payer import Payer
 from hourglass.operations.progress import AskConsent
@@ -27,28 +28,40 @@ class AccountChange:
     """The ether that the second step moved. None in the first step."""
     has_pooled_pay: bool = False
     """True in the first step if the fee vault pools the aggregators' pay, which cannot be moved."""
+    stale_deposits: Sequence[StaleDeposit] = ()
+    is_waiting: bool = False
+    """True if the second step was not taken, because it would leave a gas deposit that pays no aggregator."""
 
 
 async def change_aggregator_account(
-    admin: Payer, former: Payer, new: Address, confirm: AskConsent
+    admin: Payer, former: Payer, new: Address, confirm: AskConsent, force: bool = False
 ) -> AccountChange:
     """Take the next step of moving an aggregator from `former` to `new`. Raises ConfigError or ChainError.
 
     The first step adds the new account to the aggregator list. The second step transfers the funds and removes the old
     account from the list. A Safe's batch moves no funds, because that needs the old key's signature.
+    Without `force`, the second step waits until no gas deposit pays only the old account.
     """
     listed = list(await admin.chain.aggregators())
+    stale: Sequence[StaleDeposit] = ()
+    if former.address in listed:
+        is_strict = new in listed and not force
+        stale = await find_stale_deposits(admin, former.address, new, listed, is_strict)
     if new not in listed:
         confirm(f"List {new} as an aggregator?")
         has_pooled_pay = await AtCostVault.current(admin.chain) is not None
-        return AccountChange(await _set_aggregators(admin, [*listed, new]), has_pooled_pay=has_pooled_pay)
+        call = await _set_aggregators(admin, [*listed, new])
+        return AccountChange(call, has_pooled_pay=has_pooled_pay, stale_deposits=stale)
+    if not force and not all(deposit.pays_others for deposit in stale):
+        return AccountChange(None, stale_deposits=stale, is_waiting=True)
     confirm(
         f"Is the aggregator stopped? All ether and fee credit of {former.address} will be sent to {new}, and the "
         "old account will be removed from the list."
     )
     moved_wei = 0 if is_for_safe() else await _transfer_funds(former, new)
     remaining = [address for address in listed if address != former.address]
-    return AccountChange(None if remaining == listed else await _set_aggregators(admin, remaining), moved_wei)
+    call = None if remaining == listed else await _set_aggregators(admin, remaining)
+    return AccountChange(call, moved_wei, stale_deposits=stale)
 
 
 async def _set_aggregators(admin: Payer, aggregators: Sequence[Address]) -> CallContract | None:
