@@ -35,6 +35,34 @@ async def test_status_announces_that_the_policy_retires_the_running_version(serv
     assert len(await notes_about_builds(service)) == 1
 
 
+async def test_a_dry_run_shows_a_pending_proposal_whichever_definition_is_declared(service, monkeypatch):
+    async def dry_run():
+        shown = json.loads((await publish(service, "--dry-run -o json")).stdout)
+        return len(shown["plan"]), shown["pending proposals"]
+
+    await install_vault(service)
+    await launch(service, monkeypatch, "keeper")
+    assert await dry_run() == (0, [])
+    edit(service, "workflow.py", '"1m"', '"2m"')
+    await publish(service)
+    _, (proposed,) = await dry_run()
+    assert "Version 1 retires" in proposed
+
+    edit(service, "workflow.py", '"2m"', '"3m"')
+    _, (replaced,) = await dry_run()
+    assert "replaces that proposal" in replaced
+
+    edit(service, "workflow.py", '"3m"', '"1m"')
+    output = " ".join((await publish(service, "--dry-run")).output.split())
+    assert str(service.named["Policy"]) in output
+    assert "retires this one" in output
+    assert "Nothing differs" not in output
+
+    await service.world.advance(3 * DAY)
+    steps, pending = await dry_run()
+    assert (steps, pending) == (1, []), "after the admission, the declared definition is proposed again"
+
+
 async def notes_about_builds(service) -> list[str]:
     (health,) = json.loads((await run(service, "status --check -o json")).stdout)
     return [note for note in health["notes"] if "0.8.0's StreamForwarder" in note]

@@ -67,6 +67,7 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
         "dry run": switch.is_dry_run,
         "readiness": None if switch.readiness is None else switch.readiness.as_json(),
         "proposals": [proposal.as_json() for proposal in switch.proposals],
+        "pending proposals": switch.declared.pending_proposals,
         "workflows": workflows,
         "streams": [_move_row(step) for step in switch.handovers],
         "waiting executions": [_move_row(step) for step in switch.restarts],

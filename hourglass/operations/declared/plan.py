@@ -84,6 +84,8 @@ class Plan:
     steps: list[Step] = field(default_factory=list)
     notes: list[Line] = field(default_factory=list)
     """The differences from the declarations that no step resolves."""
+    pending_proposals: list[str] = field(default_factory=list)
+    """A sentence for each trust policy that is about to admit a definition, and then to retire the current one."""
     feeds: list[FeedAddress] = field(default_factory=list)
     schedules: list[CreatedSchedule] = field(default_factory=list)
     started: list[ExecutionId] = field(default_factory=list)

@@ -74,6 +74,24 @@ class PolicyProposal:
             raise self._refusal(f"the definition breaks its rules: {error.detail.rstrip('.')}") from error
         return True
 
+    async def describe_pending(self, creator: Payer) -> str:
+        """Return what the policy's pending proposal means for this definition, or "" if there is none."""
+        policy, name = self.site.policy, self.definition.name
+        state = await policy.state()
+        if state.pending is None:
+            return ""
+        if state.current == self.hash:
+            return _describe_rival(self.site, state)
+        admitted_at = format_timestamp(state.admitted_at)
+        if state.pending != self.hash:
+            return f"Policy {policy} admits another definition at {admitted_at}. Publishing replaces that proposal."
+        text = f"Policy {policy} admits this definition of {name} at {admitted_at}, and only then is it registered."
+        latest = await creator.chain.latest_workflow(creator.address, name)
+        if latest is not None and latest.definition_hash == state.current:
+            retired_at = format_timestamp(state.admitted_at + state.rules.overlap_s)
+            text += f" Version {latest.version} retires at {retired_at}."
+        return text
+
     async def refresh(self) -> PolicyState:
         """Update `ready_at` from the chain. Raises ConfigError if the proposal was vetoed or replaced."""
         policy = self.site.policy
@@ -154,10 +172,7 @@ class Admission:
     async def _explain(self, proposal: PolicyProposal, state: PolicyState) -> None:
         policy, name = proposal.site.policy, proposal.definition.name
         if state.pending not in (None, proposal.hash):
-            self.creator.progress.warn(
-                f"Policy {policy} admits another definition at {format_timestamp(state.admitted_at)}, and then "
-                "retires this one. If that proposal is not wanted, ask the guardian to veto it."
-            )
+            self.creator.progress.warn(_describe_rival(proposal.site, state))
         if proposal.ready_at - loop_time() <= QUIET_WAIT_S:
             return
         self.creator.progress.note(
@@ -173,6 +188,15 @@ class Admission:
             self.creator.progress.note(
                 f"  It trusts version {latest.version} until {retired_at}: finish the upgrade before then."
             )
+
+
+def _describe_rival(site: FoundPolicy, state: PolicyState) -> str:
+    """Return the warning about another definition's proposal, which retires the current definition."""
+    retired_at = format_timestamp(state.admitted_at + state.rules.overlap_s)
+    return (
+        f"Policy {site.policy} admits another definition at {format_timestamp(state.admitted_at)}, and retires this "
+        f"one at {retired_at}. If that proposal is not wanted, ask the guardian to veto it."
+    )
 
 
 @asynccontextmanager

@@ -100,8 +100,13 @@ class Switch:
     def remaining_steps(self) -> list[Line]:
         """Return messages that say what the switch left undone, and how to continue."""
         if self.is_dry_run:
-            outcome = "The plan has not been applied." if self.declared.steps else "Nothing differs."
-            return [f"This was a dry run, so nothing was sent or uploaded. {outcome}"]
+            pending = self.declared.pending_proposals
+            unchanged = "The plan has no steps." if pending else "Nothing differs."
+            outcome = "The plan has not been applied." if self.declared.steps else unchanged
+            return [
+                *map(WarningLine, pending),
+                f"This was a dry run, so nothing was sent or uploaded. {outcome}",
+            ]
         steps: list[Line] = []
         for step in self.handovers:
             if step.state != "replaced":
@@ -299,7 +304,11 @@ async def plan_switch(
 
     Sends nothing. Raises ChainError, or ConfigError if a policy or `max_fee` forbids the switch.
     """
-    steps, moves, chain_id = await _plan_proposals(payer, definitions, options), [], payer.chain.chain_id
+    steps, moves, chain_id = (
+        await _plan_proposals(payer, definitions, options, plan),
+        [],
+        payer.chain.chain_id,
+    )
     for definition in definitions:
         latest = await payer.chain.latest_workflow(payer.address, definition.name)
         sources = options.sources_after(latest)
@@ -320,11 +329,13 @@ async def plan_switch(
 
 
 async def _plan_proposals(
-    payer: Payer, definitions: Sequence[WorkflowDefinition], options: SwitchOptions
+    payer: Payer, definitions: Sequence[WorkflowDefinition], options: SwitchOptions, plan: Plan
 ) -> list[Step]:
     async with open_admission(
         payer, () if options.skips_policies else definitions, options.force
     ) as admission:
+        pending = [await proposal.describe_pending(payer) for proposal in admission.proposals]
+        plan.pending_proposals += filter(None, pending)
         return [
             routine_step(
                 proposal.site.policy.chain.chain_id,
