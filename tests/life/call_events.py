@@ -147,8 +147,8 @@ async def target_is_paused_for_hours(world, random):
 async def one_payout_is_stuck(world, random):
     """The target rejects one payout for an hour, which must not hold up the others."""
     service = world.service
-    with changed(service.target, stuck="a payout of 3"):
-        service.demand(random, amount=3)
+    service.demand(random, amount=3)
+    with changed(service.target, stuck=service.works[-1].what):
         for wait_s in (3 * MINUTE, HOUR):
             await world.watch(BLOCK_S)
             await world.sleep(wait_s)
@@ -291,10 +291,10 @@ async def change_account(world, number):
         if each.address not in (*state.aggregators, *world.chain.ledger.latest_block.nonces)
     )
     old = machine.address
-    world.chain.change_state(aggregators=(*state.aggregators, new.address))
+    world.chain.list_aggregators((*state.aggregators, new.address))
     await world.watch(MINUTE)
     await machine.stop()
-    world.chain.change_state(aggregators=tuple(each for each in world.chain.state.aggregators if each != old))
+    world.chain.list_aggregators(tuple(each for each in world.chain.state.aggregators if each != old))
     machine.account, machine.address = new, new.address
     machine.start()
     await world.watch(3 * MINUTE)

@@ -134,6 +134,10 @@ class Chain:
         topics, data = parse_event_signature(signature).encode_log(arguments)
         self._logs.append((is_orphaned, (to_address(emitter), tuple(topics), data)))
 
+    def list_aggregators(self, addresses):
+        self.change_state(aggregators=addresses)
+        self.emit(self.ledger.home.state_machine, "AggregatorsSet(address[])", list(addresses))
+
     def set_models(self, changed):
         self.change_state(models={**self.state.models, **changed})
 
