@@ -29,8 +29,8 @@ def health_after(template, script, seconds, operators=1):
     return health
 
 
-@pytest.mark.parametrize(("vetoed", "state"), [(1, ServiceState.UNHEALTHY), (2, ServiceState.HEALTHY)])
-def test_the_vote_that_ended_last_counts_not_the_one_that_started_last(vetoed, state):
+@pytest.mark.parametrize("vetoed", [1, 2])
+def test_a_vote_that_its_consumer_rejects_stays_unhealthy_whatever_follows_it(vetoed):
     def check(result, _before):
         if int.from_bytes(result.result) == vetoed:
             raise ConsumerReverted(b"veto")
@@ -41,13 +41,13 @@ def test_the_vote_that_ended_last_counts_not_the_one_that_started_last(vetoed, s
         await world.sleep(MINUTE)
         world.service.propose(HOUR)
         del world.service.works[vetoed - 1]
-        # A failed event is shown for a day, whatever follows it.
         await world.until(DAY + 4 * HOUR)
         await world.sleep(2 * MINUTE)
 
     health = health_after("governance", script, DAY + 5 * HOUR)
     assert health.last_effect is not None
-    assert health.state is state
+    assert health.state is ServiceState.UNHEALTHY
+    assert [each.reason is not None for each in health.events.entries] == [vetoed == 1, vetoed == 2]
 
 
 def test_a_vote_is_unhealthy_if_too_many_endpoints_have_stopped_syncing(monkeypatch):

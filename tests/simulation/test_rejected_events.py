@@ -1,4 +1,4 @@
-"""An event whose handler raises `PermanentError` is not restarted, and does not outweigh later successes."""
+"""An event whose handler raises `PermanentError` is not restarted, and stays lost until it is dismissed."""
 
 import asyncio
 
@@ -9,9 +9,10 @@ from support.chain.retries import LIMITS
 from hourglass import Context, PermanentError, Workflow
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.services.facts import DeclaredService
-from hourglass.extensions.services.health import ServiceState
+from hourglass.extensions.services.health import EventOutcome, ServiceState
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -81,40 +82,39 @@ def test_an_event_with_an_ordinary_error_is_restarted() -> None:
     simulate(workflow, 0, script)
 
 
-def test_a_long_event_is_a_risk_until_its_schedule_is_paused_and_resumed() -> None:
+def test_a_long_event_is_lost_until_it_is_dismissed() -> None:
     workflow = claims(ValueError("bug"))
 
     async def script(run: Run) -> None:
         ledger = run.network.ledger
         await file_claim(run, workflow, bytes(MAX_DATA_BYTES + 1), 0)
-        (lost,) = ledger.latest_block.logs
+        lost = ledger.latest_block.logs[-1]
         await file_claim(run, workflow, b"LH1", 60)
         assert count_starts(run) == 1
         (problem,) = (await read_health(run)).problems
-        assert (problem.state, problem.reason) == (ServiceState.AT_RISK, Reason.EVENT_TOO_LONG)
+        assert (problem.state, problem.reason) == (ServiceState.UNHEALTHY, Reason.EVENT_TOO_LONG)
         assert lost.tx_hash.hex() in problem.detail
-        (schedule,) = ledger.latest_block.state.schedules
-        for is_paused in (True, False):
-            call = CallContract(schedule, load_contract("EventSchedule").encode_call("setPaused", is_paused))
-            ledger.send(call, run.network.admin)
-            ledger.mine()
+        data = load_contract("Deliveries").encode_call(
+            "setStarter", dismissal_address("claims", lost.tx_hash, 0), True
+        )
+        ledger.send(CallContract(DELIVERIES, data), run.network.admin)
+        ledger.mine()
         assert (await read_health(run)).state is ServiceState.HEALTHY
 
     simulate(workflow, 0, script)
 
 
-def test_a_rejected_event_starts_once_and_becomes_a_note_after_another_has_worked() -> None:
+def test_a_rejected_event_starts_once_and_stays_lost_after_another_has_worked() -> None:
     workflow = claims(PermanentError("unknown flight"))
 
     async def script(run: Run) -> None:
         await file_claim(run, workflow, b"typo", 400)
         assert count_starts(run) == 1
-        # Without access to the bus, a quiet service is also unknown.
-        reasons = [each.reason for each in (await read_health(run)).problems]
-        assert reasons == [Reason.PERMANENT_ERROR, Reason.HEALTH_UNKNOWN]
+        (event,) = (await read_health(run)).events.entries
+        assert (event.outcome, event.reason) == (EventOutcome.LOST, Reason.PERMANENT_ERROR)
         await file_claim(run, workflow, b"LH1", 60)
         health = await read_health(run)
-        assert health.problems == ()
-        assert ["PermanentError" in note for note in health.notes] == [True]
+        assert [each.reason for each in health.problems] == [Reason.PERMANENT_ERROR]
+        assert [each.outcome for each in health.events.entries] == [EventOutcome.LOST, EventOutcome.ACTED]
 
     simulate(workflow, 0, script)

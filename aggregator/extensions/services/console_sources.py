@@ -22,7 +22,7 @@ from hourglass.extensions.delivery.contracts.guards import find_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries
-from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
 from hourglass.extensions.services.activity import DayActivity
@@ -160,6 +160,20 @@ class BudgetedRpc(RpcWrapper):
         return await self.rpc.request(method, *parameters)
 
 
+@dataclass(slots=True)
+class _EventSchedules:
+    """All event schedules, because a node stops tracking those that have ended. One list serves all services."""
+
+    schedules: EvmSchedules | None
+    _listed: Sequence[ScheduleOverview] = ()
+    _expires_at: float = float("-inf")
+
+    async def list_all(self) -> Sequence[ScheduleOverview]:
+        if self.schedules is not None and (now := asyncio.get_running_loop().time()) >= self._expires_at:
+            self._listed, self._expires_at = await self.schedules.list_event_overviews(), now + REFRESH_S
+        return self._listed
+
+
 async def open_paced_sources(
     chain: EvmChain,
     node: AggregatorConfig,
@@ -184,6 +198,7 @@ async def open_paced_sources(
         read_progress=read_progress,
         tables={chain.chain_id: partial(TableChecker().read, chain, guard=guard)}
         | {remote.chain_id: remote.read_table for remote in remotes},
+        list_unserved_schedules=_EventSchedules(schedules).list_all,
         schedules=schedules,
         renewals=open_renewals(chain, config),
         initiators=EvmInitiators(chain, deliveries, schedules),

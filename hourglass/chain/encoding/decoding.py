@@ -80,6 +80,15 @@ def _decode_event(
     return None if event is None else LoggedEvent(*_parse_log_position(*position), event)
 
 
+def decode_machine_log(machine: Contract, log: ChainLog) -> LoggedEvent | None:
+    """Decode a state machine's log from `logs_matching`, as `decode_event` does."""
+    known = machine.event(list(log.topics), log.data)
+    event = None if known is None else _workflow_event(machine, *known)
+    return (
+        None if event is None else LoggedEvent(log.block, log.block_hash, log.log_index, log.tx_hash, event)
+    )
+
+
 def decode_log(contract: Contract, log: Json) -> tuple[str, Json] | None:
     """Decode a log into an event name and fields. Returns None if the event is not in the contract's ABI."""
     return contract.event([bytes.fromhex(topic[2:]) for topic in log["topics"]], _from_hex(log["data"]))

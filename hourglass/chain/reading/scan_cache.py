@@ -106,6 +106,18 @@ def forget_scans(chain: object) -> None:
         scans.forget()
 
 
+def recall_fact(chain: object, subject: str) -> Any:
+    """Return the value that `remember_fact` has stored for a chain, or None."""
+    scans = getattr(chain, "scans", None)
+    return scans.recall(subject) if isinstance(scans, ScanCache) else None
+
+
+def remember_fact(chain: object, subject: str, fact: Any) -> None:
+    """Store a JSON value that cannot change beside a chain's scans, if it keeps any."""
+    if isinstance(scans := getattr(chain, "scans", None), ScanCache):
+        scans.remember(subject, fact)
+
+
 class ScanCache:
     """The scans of one set of endpoints with one quorum. A row is valid only while its chain has the anchor block.
 
@@ -138,6 +150,16 @@ class ScanCache:
         """Discard the scans, because the endpoint has left out logs."""
         self._store.save(f"{self._name} anchor", None)
         self._checked_head = None
+
+    def recall(self, subject: str) -> Any:
+        """Return a stored value, or None. Like a scan, it is valid only while the chain has the anchor block."""
+        rows = self._store.load(self._key(f"{self._epoch} {subject}")) if self._epoch else []
+        return rows[-1][2] if rows else None
+
+    def remember(self, subject: str, fact: Any) -> None:
+        """Store a JSON value."""
+        if self._epoch:
+            self._store.save(self._key(f"{self._epoch} {subject}"), fact)
 
     async def request(self, reader: _EventReader, query: dict[str, Any]) -> Any:
         """Return the result of `eth_getLogs`. Raises ChainError."""

@@ -21,7 +21,7 @@ from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError, WebhookError
 from hourglass.extensions.schedules.contracts.status import format_time
 from hourglass.extensions.services.facts import DeclaredService
-from hourglass.extensions.services.health import ServiceHealth, ServiceState
+from hourglass.extensions.services.health import EventOutcome, ServiceHealth, ServiceState
 from hourglass.extensions.services.text import describe_service, describe_state
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import AlertsConfig
@@ -132,6 +132,7 @@ async def check_services(
                 each.state,
                 each.last_effect and each.last_effect.at,
                 [problem.reason for problem in each.problems],
+                each.events and len(each.events.with_outcome(EventOutcome.LOST)),
             )
             for each in verdicts
         ]

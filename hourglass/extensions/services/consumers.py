@@ -1,6 +1,6 @@
 """Reads what a service's consumers on one chain have received, and which results they still lack."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 
@@ -16,7 +16,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
 from hourglass.extensions.services.recent_logs import MAX_LOGS
-from hourglass.extensions.services.runs import EDGE_RUNS, MACHINE, RunReader, Start, recent_events, thin_out
+from hourglass.extensions.services.runs import EDGE_RUNS, MACHINE, RunReader, Start, thin_out
 from hourglass.extensions.services.sources import ServiceSources, Window, fields_of
 from hourglass.reasons import Reason
 from hourglass.records.progress import Progress
@@ -27,6 +27,36 @@ from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.actions import decode_calls, holds_calls, is_owed
 
 SUPERSEDED_ERRORS = ("OldResult", "OldAnswer", "CallVoid")
+
+
+async def simulate_delivery(
+    sources: ServiceSources, arguments: DeliveryArguments, creator: Address
+) -> DeliveryRefusal | None:
+    """Return why an aggregator could not deliver a result on the source chain now, or None. Raises ChainError."""
+    assert sources.deliveries is not None
+    sender = next(iter(await sources.chain.aggregators()), creator)
+    try:
+        outcome = await sources.deliveries.prepare_delivery(arguments, sender)
+    except ChainError as error:
+        if error.reason is not Reason.DELIVERY_UNPAID:
+            raise
+        return DeliveryRefusal(RefusalOutcome.TRY_AGAIN, error.detail, error.reason)
+    return outcome if isinstance(outcome, DeliveryRefusal) else None
+
+
+def is_superseded(refusal: DeliveryRefusal, result: bytes) -> bool:
+    """Return True if the consumer rejects a result because another has served its need."""
+    return refusal.error.startswith(SUPERSEDED_ERRORS) and not is_owed(result)
+
+
+def describe_refusal(refusal: DeliveryRefusal, result: bytes) -> Obstacle:
+    """Return a refusal as the end of a sentence about the consumer."""
+    refusal = explain_expiry(refusal, result)
+    is_bare = refusal.reason is Reason.CONSUMER_FAILED and not refusal.error.startswith("the call ")
+    text = f"it reverts with {refusal.error}" if is_bare else refusal.error
+    if refusal.outcome is RefusalOutcome.TRY_AGAIN and is_owed(result):
+        text = f"{text.rstrip('.')}. These calls are owed, so aggregators retry them until they succeed."
+    return Obstacle(refusal.reason, text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +75,8 @@ class ConsumerReader:
     reader: RunReader
     window_of_source: Window
     reports: Sequence[Progress] = ()
+    accounted: Set[ExecutionId] = frozenset()
+    """The executions whose deliveries the account of events judges."""
 
     @property
     def _is_source(self) -> bool:
@@ -79,14 +111,18 @@ class ConsumerReader:
         delivered = {
             log.topics[1]: log.block for log in logs if int.from_bytes(log.topics[2]) == receiver.phase
         }
-        ordered = self._order_by_result(receiver, delivered)
-        # Nothing makes up for a lost event, so later deliveries must not hide it.
-        read = {run.state.execution_id for run in self.runs}
-        undelivered = [start for start in self.starts if start.execution not in delivered]
-        lost = (start for start in undelivered if start.execution not in read)
+        ordered = [
+            start
+            for start in self._order_by_result(receiver, delivered)
+            if start.execution in delivered or start.execution not in self.accounted
+        ]
+        undelivered = [
+            start
+            for start in self.starts
+            if start.execution not in delivered and start.execution not in self.accounted
+        ]
         groups = [
             ordered,
-            *([start] for start in await recent_events(self.window_of_source, lost)),
             *([start for start in ordered if start.payload == payload] for payload in self.payloads),
         ]
         pending = dict.fromkeys(
@@ -233,25 +269,12 @@ class ConsumerReader:
         ]
         if await Response(chain, run.version, arguments, end.block).find_voiding(past):
             return None
-        try:
-            outcome = await deliveries.prepare_delivery(
-                arguments, next(iter(await chain.aggregators()), self.latest.creator)
-            )
-        except ChainError as error:
-            if error.reason is not Reason.DELIVERY_UNPAID:
-                raise
-            return replace(missing, refusal=Obstacle(error.reason, error.detail))
-        if not isinstance(outcome, DeliveryRefusal):
+        refusal = await simulate_delivery(self.sources, arguments, self.latest.creator)
+        if refusal is None:
             return missing
-        is_superseded = outcome.error.startswith(SUPERSEDED_ERRORS) and not is_owed(completed.result)
-        if outcome.outcome is RefusalOutcome.DELIVERED or is_superseded:
+        if refusal.outcome is RefusalOutcome.DELIVERED or is_superseded(refusal, completed.result):
             return None
-        outcome = explain_expiry(outcome, completed.result)
-        is_bare = outcome.reason is Reason.CONSUMER_FAILED and not outcome.error.startswith("the call ")
-        text = f"it reverts with {outcome.error}" if is_bare else outcome.error
-        if outcome.outcome is RefusalOutcome.TRY_AGAIN and is_owed(completed.result):
-            text += ". These calls are owed, so aggregators retry them until they succeed."
-        return replace(missing, refusal=Obstacle(outcome.reason, text))
+        return replace(missing, refusal=describe_refusal(refusal, completed.result))
 
     async def _is_void_there(self, run: Run, receiver: Receiver, result: bytes) -> bool:
         """Ask a forwarder on a destination chain, where a delivery cannot be simulated without signatures."""

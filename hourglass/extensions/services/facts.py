@@ -1,13 +1,13 @@
 """What is known about a service, before any judgement. Times are Unix timestamps."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits
-from hourglass.extensions.schedules.contracts.port import LongEvent, ScheduleOverview
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import PossibleStart
-from hourglass.extensions.services.health import ServiceEffect, ServiceFunds
+from hourglass.extensions.services.health import EventAccount, ServiceEffect, ServiceFunds
 from hourglass.reasons import Reason
 from hourglass.records.progress import Progress
 from hourglass.records.story import Gate
@@ -16,9 +16,6 @@ from hourglass.workflow.execution.state import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.review.published_faults import ReleaseFault
 from hourglass.workflow.review.suspected_faults import Suspect
-
-EVENT_NOTICE_S = 86_400
-"""The time for which an event whose execution or delivery failed makes its service unhealthy."""
 
 
 class DeclaredService(NamedTuple):
@@ -110,10 +107,6 @@ class Trigger:
     due: PossibleStart | None = None
     refusal: str = ""
     """The contract error with which the due occurrence would fail to start."""
-    lost: str = ""
-    """The reason why the latest upstream result starts nothing, although its work may be owed."""
-    long_events: tuple[LongEvent, ...] = ()
-    """The last day's matching events that were too long to start an execution, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,6 +201,11 @@ class ServiceFacts:
     triggers: tuple[Trigger, ...] = ()
     runs: tuple[Run, ...] = ()
     """The most recent executions, also of each payload that is judged separately, latest first."""
+    events: EventAccount | None = None
+    event_gaps: tuple[str, ...] = ()
+    """A sentence for each part that the account of events does not cover."""
+    accounted: frozenset[ExecutionId] = frozenset()
+    """The executions whose outcomes the account judges. Those for an orphaned or fabricated event are among them."""
     receivers: tuple[Receiver, ...] = ()
     tables: tuple[TableUse, ...] = ()
     funds: tuple[ServiceFunds, ...] | None = None
@@ -224,14 +222,7 @@ def find_permanent_errors(reports: Iterable[Progress], run: Run) -> set[PhaseInd
     return {index for index in run.state.phases if index in reported and index not in run.completions}
 
 
-def separate_payloads(schedules: Iterable[ScheduleOverview], runs: Sequence[Run], now: int) -> list[bytes]:
-    """Return the payloads whose failure no other payload's success makes up for: each timer's, and recent events."""
-    active = [schedule for schedule in schedules if schedule.is_active]
-    for_events = {schedule.schedule for schedule in active if schedule.is_for_events}
-    timed = [each.usage.timing.payload for each in active if each.usage and each.usage.timing]
-    events = [
-        run.state.payload
-        for run in runs
-        if run.state.initiator in for_events and now - run.changed_at < EVENT_NOTICE_S
-    ]
-    return list(dict.fromkeys((*timed, *events)))
+def separate_payloads(schedules: Iterable[ScheduleOverview]) -> list[bytes]:
+    """Return each timer's payload, whose failure no other payload's success makes up for."""
+    timings = (each.usage.timing for each in schedules if each.is_active and each.usage)
+    return list(dict.fromkeys(timing.payload for timing in timings if timing))

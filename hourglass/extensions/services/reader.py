@@ -16,6 +16,8 @@ from hourglass.extensions.delivery.contracts.stream_feed import read_table_limit
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.services.activity import ActivityCounter, DayActivity
+from hourglass.extensions.services.events.facts import EventHistory
+from hourglass.extensions.services.events.reader import AccountReader, AccountReading
 from hourglass.extensions.services.facts import (
     DeclaredService,
     Receiver,
@@ -35,17 +37,22 @@ from hourglass.extensions.services.runs import (
     Start,
     add_awaited_deliveries,
     check_cause,
-    find_failed_events,
     find_latest_start,
     find_starts,
+    longest_days,
     read_creation_time,
-    without_retried,
 )
 from hourglass.extensions.services.sources import ServiceSources, Window
-from hourglass.extensions.services.triggers import is_budget_exposed, read_schedules, read_trigger
+from hourglass.extensions.services.triggers import (
+    is_budget_exposed,
+    list_event_schedules,
+    read_schedules,
+    read_trigger,
+)
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution.recovery import Step
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, PhaseIndex
 from hourglass.workflow.schedules.terms import DAY_S, occurrences_per_day
 
@@ -62,6 +69,25 @@ class ServiceReader:
     sources: ServiceSources
     _logs: dict[ChainId, RecentLogs] = field(default_factory=dict)
     _runs: RunReader = field(default_factory=RunReader)
+    _accounts: AccountReader = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._accounts = AccountReader(self.sources)
+
+    async def read_events(self, creator: Address, name: str) -> AccountReading | None:
+        """Return only the account of events, or None if the service has no event schedule. Raises ChainError."""
+        facts, chain = ServiceFacts(name=name, creator=creator), self.sources.chain
+        with one_reading():
+            latest = await chain.latest_workflow(creator, name)
+            if latest is None or not (schedules := await list_event_schedules(self.sources, creator, name)):
+                return None
+            facts = replace(facts, now=(await chain.head()).timestamp)
+            survey = _Survey(
+                self.sources, self._logs, self._runs, self._accounts, creator, DeclaredService(name), facts
+            )
+            survey.created_at = await read_creation_time(chain, latest)
+            window = survey.window = await survey.open_window(chain, MIN_DAYS)
+            return await survey.read_account(window, latest, schedules, MIN_DAYS)
 
     async def read_health(self, creator: Address, service: DeclaredService) -> ServiceHealth:
         """Return the verdict on a service. A failed read is a problem in the verdict, not an exception."""
@@ -85,7 +111,7 @@ class ServiceReader:
             declared_triggers=service.triggers,
             token_calls=service.token_calls,
         )
-        survey = _Survey(self.sources, self._logs, self._runs, creator, service, facts)
+        survey = _Survey(self.sources, self._logs, self._runs, self._accounts, creator, service, facts)
         with survey.noting_failure("The chain"), one_reading():
             await survey.run()
             survey.compare_receivers()
@@ -100,6 +126,7 @@ class _Survey:
     sources: ServiceSources
     logs: dict[ChainId, RecentLogs]
     runs: RunReader
+    accounts: AccountReader
     creator: Address
     service: DeclaredService
     facts: ServiceFacts
@@ -121,7 +148,7 @@ class _Survey:
     def _note(self, text: str) -> None:
         self.facts = replace(self.facts, unread=(*self.facts.unread, text))
 
-    async def _open(self, chain: Chain, days: int) -> Window:
+    async def open_window(self, chain: Chain, days: int) -> Window:
         cache = self.logs.setdefault(chain.chain_id, RecentLogs(chain))
         is_source, cache.cut_at = chain is self.sources.chain, 0
         floor = BlockNumber(await chain.start_block() + 1 if is_source else 0)
@@ -150,7 +177,7 @@ class _Survey:
         renewal = None if sources.renewals is None else await sources.renewals.account_of(self.creator)
         days = _days_to_search(latest, schedules)
         self.created_at = await read_creation_time(chain, latest)
-        window = self.window = await self._open(chain, days)
+        window = self.window = await self.open_window(chain, days)
         self.starters = {
             self.creator,
             *(each.schedule for each in schedules),
@@ -165,10 +192,10 @@ class _Survey:
                 if each.is_active and each.usage and each.usage.timing
             ]
             self.starts = sorted({*self.starts, *filter(None, earlier)}, reverse=True)
+        self.payloads = separate_payloads(schedules)
         chosen = {start.execution for start in self.starts[:MAX_RUNS]}
-        for payload in separate_payloads(schedules, (), window.head.timestamp):
+        for payload in self.payloads:
             chosen.update([start.execution for start in self.starts if start.payload == payload][:EDGE_RUNS])
-        chosen.update(start.execution for start in await find_failed_events(window, self.starts))
         runs = tuple(
             [
                 await check_cause(window, await self.runs.read(window, start))
@@ -178,8 +205,7 @@ class _Survey:
         )
         if (deliveries := sources.deliveries) is not None:
             runs = tuple([await add_awaited_deliveries(window, deliveries.address, run) for run in runs])
-        runs = without_retried(runs, self.starts)
-        self.payloads = separate_payloads(schedules, runs, window.head.timestamp)
+        waiting = await self._add_account(window, latest, schedules, days)
         is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
         # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
@@ -188,7 +214,10 @@ class _Survey:
         asked += [execution for execution in lacking if execution not in asked]
         reports = tuple(await sources.read_progress(asked[:MAX_PROGRESS_EXECUTIONS]))
         triggers = tuple(
-            [await read_trigger(sources, window, latest, each, runs, reports) for each in schedules]
+            [
+                await read_trigger(sources, window, latest, each, runs, reports, waiting.get(each.schedule))
+                for each in schedules
+            ]
         )
         is_exposed = await is_budget_exposed(sources, schedules)
         self.facts = replace(self.facts, reports=reports, triggers=triggers, is_budget_exposed=is_exposed)
@@ -200,6 +229,37 @@ class _Survey:
             with self.noting_failure("The operators' state on the bus"):
                 presence = await sources.read_presence(latest)
                 self.facts = replace(self.facts, presence=presence)
+
+    async def read_account(
+        self, window: Window, latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview], days: int
+    ) -> AccountReading:
+        async def open_destination(chain_id: ChainId) -> Window:
+            return await self.open_window(self.sources.destinations[chain_id].chain, days)
+
+        return await self.accounts.read(window, open_destination, latest, schedules)
+
+    async def _add_account(
+        self, window: Window, latest: RegisteredWorkflow, current: Sequence[ScheduleOverview], days: int
+    ) -> dict[Address, EventHistory]:
+        """Add the account of events, and return each schedule's oldest event that awaits its start."""
+        waiting = dict[Address, EventHistory]()
+        with self.noting_failure("The account of events"):
+            refreshed = {each.schedule: each for each in current}
+            listed = await list_event_schedules(self.sources, self.creator, self.facts.name)
+            if not (schedules := [refreshed.get(each.schedule, each) for each in listed]):
+                return waiting
+            reading = await self.read_account(window, latest, schedules, days)
+            addresses = {each.schedule for each in schedules}
+            accounted = reading.executions.union(
+                start.execution for start in self.starts if start.initiator in addresses
+            )
+            self.facts = replace(
+                self.facts, events=reading.account, event_gaps=reading.gaps, accounted=accounted
+            )
+            for _, history in sorted(reading.histories.items()):
+                if history.need.step is Step.START:
+                    waiting.setdefault(history.schedule.address, history)
+        return waiting
 
     async def _read_chains(
         self,
@@ -222,10 +282,10 @@ class _Survey:
                 continue
             with self.noting_failure(f"Chain {chain_id}"):
                 funds += await self._read_chain(
-                    await self._open(destination.chain, days), destination.deliveries, latest
+                    await self.open_window(destination.chain, days), destination.deliveries, latest
                 )
         if len(self.facts.unread) == failures:
-            since = window.since + _longest_days(latest) * DAY_S
+            since = window.since + longest_days(latest) * DAY_S
             self.facts = replace(self.facts, funds=tuple(funds), searched_since=since)
 
     async def _list_destinations(self, window: Window, latest: RegisteredWorkflow) -> list[ChainId]:
@@ -262,6 +322,7 @@ class _Survey:
             self.runs,
             self.window,
             self.facts.reports,
+            self.facts.accounted,
         )
         receivers = await reader.read_all(
             address for chain_id, address in self.service.contracts if chain_id == window.chain.chain_id
@@ -336,23 +397,16 @@ class _Survey:
         counter, now = ActivityCounter(Counter(), Counter()), self.window.head.timestamp
         await counter.add_executions(self.window, self.creator, self.starts, self.starters)
         for reader, receivers in self.readers:
-            for receiver in receivers:
+            # Several phases can share a forwarder.
+            for receiver in {each.address: each for each in receivers}.values():
                 await counter.add_receiver(reader, receiver)
         if not self.facts.receivers:
             await counter.add_actions(self.window, [start.block for start in self.starts])
         return counter.days(now - MIN_DAYS * DAY_S, now)
 
 
-def _longest_days(latest: RegisteredWorkflow) -> int:
-    """Return the days for which an execution can run, and so by which its start can precede its effect."""
-    longest_s = sum(
-        phase.timeout_s * phase.options.effective_max_attempts for phase in latest.definition.phases
-    )
-    return min(MAX_DAYS // 2, ceil(longest_s / DAY_S))
-
-
 def _days_to_search(latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview]) -> int:
     """Return a period with each schedule's latest occurrence, and the start of each execution with a recent effect."""
     timings = [each.usage.timing for each in schedules if each.is_active and each.usage and each.usage.timing]
     periods = [2 / rate for rate in map(occurrences_per_day, timings) if rate]
-    return min(MAX_DAYS, ceil(max((MIN_DAYS, *periods))) + _longest_days(latest))
+    return min(MAX_DAYS, ceil(max((MIN_DAYS, *periods))) + longest_days(latest))

@@ -1,9 +1,10 @@
 """Finds a service's recent executions. Anyone may start a workflow, so only the author's own executions count."""
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import compress, islice
+from itertools import compress
+from math import ceil
 from typing import NamedTuple
 
 from hourglass.certificate.digests import execution_id, workflow_id
@@ -11,13 +12,14 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.events.execution_events import events_of_execution
+from hourglass.chain.executions.dismissals import is_dismissal
 from hourglass.chain.executions.execution_workflow import versions_back_from
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import Deliveries
-from hourglass.extensions.services.facts import EVENT_NOTICE_S, PhaseEnd, Run
+from hourglass.extensions.services.facts import PhaseEnd, Run
 from hourglass.extensions.services.recent_logs import MAX_LOGS
 from hourglass.extensions.services.sources import Window, fields_of, read_view
 from hourglass.monitoring.event_loop import LoopThrottle
@@ -29,10 +31,12 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, WorkflowRegistered
 from hourglass.workflow.execution.state import ExecutionStatus, IllegalTransitionError, apply_event
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.starting_event import decode_event_payload
 
 MACHINE = "WorkflowStateMachine"
 MAX_VERSIONS = 4
+MAX_EXECUTION_DAYS = 31
 MAX_RUNS = 12
 """The most executions whose phases are read."""
 EDGE_RUNS = 3
@@ -49,6 +53,7 @@ class Start(NamedTuple):
     execution: ExecutionId
     version: RegisteredWorkflow
     payload: bytes
+    initiator: Address
 
 
 async def _find_trusted(
@@ -66,7 +71,16 @@ async def _find_trusted(
         since_deployment = replace(window, first=await window.chain.start_block())
         changes = await since_deployment.logs("Deliveries", deliveries.address, "StarterSet", latest.creator)
         others = {fields_of("Deliveries", log)["starter"] for log in changes}
+        others = {each for each in others if not is_dismissal(each)}
     return {each for each in others if await deliveries.is_sponsored_initiator(latest.workflow_id, each)}
+
+
+def longest_days(version: RegisteredWorkflow) -> int:
+    """Return the days for which an execution can run, and so by which its start can precede its effect."""
+    longest_s = sum(
+        phase.timeout_s * phase.options.effective_max_attempts for phase in version.definition.phases
+    )
+    return min(MAX_EXECUTION_DAYS, ceil(longest_s / DAY_S))
 
 
 async def read_creation_time(chain: Chain, latest: RegisteredWorkflow) -> int:
@@ -87,7 +101,7 @@ async def find_latest_start(
         views = await chain.call_views([(chain.state_machine, encode(each)) for each in ids])
         for execution in compress(ids, views):
             for logged in await events_of_execution(chain, execution):
-                return Start(logged.block, logged.log_index, execution, latest, payload)
+                return Start(logged.block, logged.log_index, execution, latest, payload, timer)
     return None
 
 
@@ -117,45 +131,15 @@ async def find_starts(
             # Third parties must not be able to crowd the author's executions out of the result.
             logs = [log for starter in sorted(starters) for log in await find(starter)]
         for log in logs:
-            if Address(log.topics[3][-ADDRESS_BYTES:]) in starters:
+            if (initiator := Address(log.topics[3][-ADDRESS_BYTES:])) in starters:
                 payload = fields_of(MACHINE, log)["payload"]
-                starts.append(Start(log.block, log.log_index, ExecutionId(log.topics[1]), version, payload))
+                starts.append(
+                    Start(log.block, log.log_index, ExecutionId(log.topics[1]), version, payload, initiator)
+                )
                 await throttle.pause()
         if not any(log.topics[1] == version.workflow_id for log in registered):
             break  # It was already the latest version when the window began.
     return sorted(starts, key=lambda start: start[:2], reverse=True)
-
-
-async def recent_events(window: Window, starts: Iterable[Start]) -> list[Start]:
-    """Return the first `MAX_RUNS` of these starts that events caused within the last day. Raises ChainError."""
-    events = islice((start for start in starts if decode_event_payload(start.payload)), MAX_RUNS)
-    return [
-        each for each in events if window.head.timestamp - await window.time_of(each.block) < EVENT_NOTICE_S
-    ]
-
-
-async def find_failed_events(window: Window, starts: Sequence[Start]) -> list[Start]:
-    """Return the recent events whose executions failed or are retries, however many followed. Raises ChainError."""
-    if len(starts) <= MAX_RUNS or not any(decode_event_payload(start.payload) for start in starts):
-        return []
-    failed = {
-        log.topics[1] for log in await window.logs(MACHINE, window.chain.state_machine, "WorkflowFailed")
-    }
-    return await recent_events(
-        window, (start for start in starts if start.execution in failed or _retried_by(start.payload))
-    )
-
-
-def without_retried(runs: Sequence[Run], starts: Iterable[Start]) -> tuple[Run, ...]:
-    """Omit the executions that a retry has replaced. Anyone can start a retry, so only one with a result counts."""
-    retried = {_retried_by(run.state.payload) for run in runs if run.completions}
-    payloads = {start.payload for start in starts if start.execution in retried}
-    return tuple(run for run in runs if run.state.payload not in payloads)
-
-
-def _retried_by(payload: bytes) -> bytes | None:
-    event = decode_event_payload(payload)
-    return event.transaction_hash if event and event.is_retry else None
 
 
 async def check_cause(window: Window, run: Run) -> Run:

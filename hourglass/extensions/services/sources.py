@@ -32,6 +32,10 @@ class Destination:
     deliveries: Address
 
 
+async def _list_none() -> Sequence[ScheduleOverview]:
+    return ()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServiceSources:
     """The readers of one network. None of them needs a key. Every callable may raise HourglassError."""
@@ -42,6 +46,8 @@ class ServiceSources:
     tables: Mapping[ChainId, TableCheck]
     refresh_schedule: Callable[[ScheduleOverview], Awaitable[ScheduleOverview]] | None = None
     """Brings an entry of `list_schedules` up to date, if that list can be old."""
+    list_unserved_schedules: Callable[[], Awaitable[Sequence[ScheduleOverview]]] = _list_none
+    """Returns the event schedules that `list_schedules` omits, if it has only those that a node serves."""
     schedules: Schedules | None = None
     renewals: RenewalAccounts | None = None
     initiators: Accounts | None = None

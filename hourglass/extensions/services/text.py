@@ -2,21 +2,37 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from shlex import quote
 
 from hourglass.extensions.schedules.contracts.status import format_ether, format_time
-from hourglass.extensions.services.health import ServiceFunds, ServiceHealth, ServiceProblem, ServiceState
+from hourglass.extensions.services.health import (
+    EventAccount,
+    EventOutcome,
+    ServiceFunds,
+    ServiceHealth,
+    ServiceProblem,
+    ServiceState,
+)
+from hourglass.extensions.services.rules.events import advise_on_loss, name_event
 from hourglass.records.names import Names
 from hourglass.records.result_text import truncate
 from hourglass.workflow.schedules.runway import is_running_out
 from hourglass.workflow.schedules.terms import DAY_S
 
 IMMINENT_S = 600
-MAX_PROBLEMS = 5
+MAX_PROBLEMS, MAX_LOST_EVENTS = 5, 10
 MAX_RESULT_CHARS = 160
 PROBLEM_LABELS = {
     ServiceState.UNHEALTHY: "blocked by",
     ServiceState.AT_RISK: "at risk",
     ServiceState.UNKNOWN: "unknown",
+}
+OUTCOME_WORDS = {
+    EventOutcome.ACTED: "acted",
+    EventOutcome.NOT_NEEDED: "needed nothing",
+    EventOutcome.IN_PROGRESS: "in progress",
+    EventOutcome.LOST: "lost",
+    EventOutcome.DISMISSED: "dismissed",
 }
 UNITS = ((DAY_S, "days"), (3_600, "hours"), (60, "min"))
 
@@ -28,7 +44,13 @@ def with_names(health: ServiceHealth, names: Names) -> ServiceHealth:
         result = names.describe_calls(effect.calls) if effect.calls else effect.result
         effect = replace(effect, description=description, result=result)
     problems = tuple(replace(each, detail=names.explain(each.detail)) for each in health.problems)
-    return replace(health, last_effect=effect, problems=problems)
+    if (events := health.events) is not None:
+        entries = (
+            replace(each, detail=names.explain(each.detail)) if each.reason else each
+            for each in events.entries
+        )
+        events = replace(events, entries=tuple(entries))
+    return replace(health, last_effect=effect, problems=problems, events=events)
 
 
 def describe_state(state: ServiceState) -> str:
@@ -61,6 +83,43 @@ def describe_last_effect(health: ServiceHealth) -> str:
 def describe_problem(problem: ServiceProblem) -> str:
     """Return a problem with its reason code and remedy."""
     return f"{problem.detail.rstrip('.')} ({problem.reason.code}). {problem.advice}"
+
+
+def describe_events(events: EventAccount) -> str:
+    """Return the count of each outcome."""
+    counts = {outcome: len(events.with_outcome(outcome)) for outcome in EventOutcome}
+    parts = [
+        f"{counts[outcome]:,} {words}"
+        for outcome, words in OUTCOME_WORDS.items()
+        if counts[outcome] or outcome is not EventOutcome.DISMISSED
+    ]
+    return f"{', '.join(parts)} since {format_time(events.since)}" + ", as far as they were read" * (
+        not events.is_complete
+    )
+
+
+def _describe_lost_events(health: ServiceHealth) -> Iterator[tuple[str, str]]:
+    """Yield the lost events that no shown problem has the commands for, latest first."""
+    lost = health.events.with_outcome(EventOutcome.LOST) if health.events else ()
+    advice = {problem.advice for problem in health.problems[:MAX_PROBLEMS]}
+    others = [each for each in reversed(lost) if advise_on_loss(each) not in advice]
+    for event in others[:MAX_LOST_EVENTS]:
+        assert event.reason is not None
+        detail = f"{name_event(event)}: {event.detail}"
+        yield (
+            "lost event",
+            describe_problem(
+                ServiceProblem(ServiceState.UNHEALTHY, event.reason, detail, advise_on_loss(event))
+            ),
+        )
+    if (more := len(others) - MAX_LOST_EVENTS) > 0:
+        yield "", f"and {more:,} more, which `hourglass status --check -o json` lists"
+    if len(lost) > 1:
+        command = f"hourglass workflow cancel --dismiss --workflow {quote(health.name)} --lost"
+        yield (
+            "",
+            f"`{command}` dismisses all {len(lost):,}.",
+        )
 
 
 def describe_money(health: ServiceHealth) -> list[str]:
@@ -102,10 +161,13 @@ def describe_service(health: ServiceHealth) -> Iterator[tuple[str, str]]:
     if health.version is not None:
         yield "last check", describe_last_check(health)
         yield "last effect", describe_last_effect(health)
+    if health.events is not None:
+        yield "events", describe_events(health.events)
     for problem in health.problems[:MAX_PROBLEMS]:
         yield PROBLEM_LABELS[problem.state], describe_problem(problem)
     if (more := len(health.problems) - MAX_PROBLEMS) > 0:
         yield "", f"and {more} more, which `hourglass status --check -o json` lists"
+    yield from _describe_lost_events(health)
     if not health.problems:
         yield (
             "blocked by",

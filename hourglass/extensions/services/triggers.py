@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from hourglass.chain.executions.authorization import Authorization
-from hourglass.extensions.schedules.contracts.long_events import find_long_events
 from hourglass.extensions.schedules.contracts.overviews import apply_funding, share_balances
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
@@ -12,8 +10,9 @@ from hourglass.extensions.schedules.contracts.port import (
     Schedules,
     StartRejection,
 )
-from hourglass.extensions.schedules.contracts.skips import check_upstream
 from hourglass.extensions.schedules.contracts.status import PossibleStart
+from hourglass.extensions.services.events.facts import EventHistory
+from hourglass.extensions.services.events.needs import read_occurrence
 from hourglass.extensions.services.facts import Run, Trigger, find_permanent_errors
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.records.progress import Progress
@@ -46,6 +45,15 @@ async def read_schedules(sources: ServiceSources, creator: Address, name: str) -
     return [await _add_payload(schedules, each) for each in share_balances(refined)[: len(own)]]
 
 
+async def list_event_schedules(
+    sources: ServiceSources, creator: Address, name: str
+) -> list[ScheduleOverview]:
+    """Return all of the creator's event schedules for a workflow, also those that have ended. Raises ChainError."""
+    listed = *await sources.list_unserved_schedules(), *await sources.list_schedules()
+    own = (each for each in listed if (each.owner, each.creator, each.workflow) == (creator, creator, name))
+    return list({each.schedule: each for each in own if each.is_for_events}.values())
+
+
 async def is_budget_exposed(sources: ServiceSources, own: Sequence[ScheduleOverview]) -> bool:
     """Return True if another service spends these schedules' budget in a vault without an overdraft."""
     paid = next(
@@ -73,8 +81,12 @@ async def read_trigger(
     schedule: ScheduleOverview,
     runs: Sequence[Run],
     reports: Sequence[Progress] = (),
+    waiting: EventHistory | None = None,
 ) -> Trigger:
-    """Return a schedule with the outcome of its due start, if it has one. Raises ChainError."""
+    """Return a schedule with the outcome of its due start, if it has one. Raises ChainError.
+
+    `waiting` is the oldest event that the schedule has yet to start.
+    """
     if not schedule.is_active or (schedules := sources.schedules) is None:
         return Trigger(schedule)
     deliveries, now = sources.deliveries, window.head.timestamp
@@ -82,20 +94,10 @@ async def read_trigger(
         latest.workflow_id, schedule.schedule
     )
     trigger = Trigger(schedule, is_trusted)
-    if (awaits := schedule.awaits) is not None:
-        if window.cache.cut_at:
-            return trigger  # The verdict is unknown until the searches are complete.
-        awaits = replace(awaits, at_least=await schedules.minimum_event_value(schedule.schedule))
-        scan = await schedules.scan_events((awaits,), None)
-        trigger = replace(
-            trigger, long_events=await find_long_events(sources.chain, awaits, scan, window.head)
-        )
-        if not scan.occurrences:
+    if schedule.is_for_events:
+        if waiting is None:
             return trigger
-        occurrence = scan.occurrences[-1]
-        authorization = Authorization(sources.chain, sources.initiators)
-        if rejection := await check_upstream(authorization, latest.creator, occurrence):
-            return replace(trigger, lost=rejection.detail) if rejection.is_abandoned else trigger
+        occurrence = await read_occurrence(window, waiting)
         due = PossibleStart(await window.time_of(occurrence.at), occurrence.at)
     elif (at := schedule.due_at or schedule.next_at) is not None and at <= now:
         occurrence, due = Occurrence(schedule.schedule, at), PossibleStart(at)
@@ -103,7 +105,10 @@ async def read_trigger(
         return trigger
     # An endpoint rejects a simulation from an account without ether.
     sender = next(iter(await sources.chain.aggregators()), schedule.owner)
-    ready = await schedules.prepare_start(occurrence, sender)
+    ready = await schedules.prepare_start(occurrence, sender, sources.initiators)
+    if waiting is not None:
+        refusal = ready.detail if isinstance(ready, StartRejection) and not ready.is_over else ""
+        return replace(trigger, due=due, refusal=refusal)
     if isinstance(ready, StartRejection):
         return trigger if ready.is_over or ready.skip else replace(trigger, due=due, refusal=ready.detail)
     if any(run.state.execution_id == ready.restarted and find_permanent_errors(reports, run) for run in runs):

@@ -19,6 +19,7 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
 )
 from hourglass.extensions.services.rules.effects import find_last_effect, judge_calls, judge_receiver
+from hourglass.extensions.services.rules.events import judge_account, note_harmless_failure
 from hourglass.extensions.services.rules.outlook import (
     NOTE,
     judge_coverage,
@@ -27,7 +28,6 @@ from hourglass.extensions.services.rules.outlook import (
 )
 from hourglass.extensions.services.rules.phases import (
     current_reports,
-    excuse_rejected_events,
     has_check,
     judge_nodes,
     judge_open_phases,
@@ -40,7 +40,6 @@ from hourglass.extensions.services.rules.phases import (
 from hourglass.extensions.services.rules.releases import judge_release
 from hourglass.extensions.services.rules.starts import (
     judge_funds,
-    judge_long_events,
     judge_table_use,
     judge_triggers,
 )
@@ -49,7 +48,6 @@ from hourglass.reasons import Reason
 
 def judge_service(facts: ServiceFacts) -> ServiceHealth:
     """Return the verdict on a service. Anything that could not be read makes it unknown at best."""
-    facts, rejected = excuse_rejected_events(facts)
     unread = [build_problem(UNKNOWN, Reason.HEALTH_UNKNOWN, text) for text in facts.unread]
     if facts.latest is None:
         detail = f"{facts.creator} has not published {facts.name!r} on this network."
@@ -63,7 +61,12 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     start_state = AT_RISK if is_watching else UNHEALTHY
     outlook = dict.fromkeys(each for receiver in facts.receivers for each in judge_outlook(facts, receiver))
     outlook |= dict.fromkeys(
-        (*judge_shared_budget(facts), *judge_coverage(facts), *rejected, *judge_release(facts))
+        (
+            *judge_shared_budget(facts),
+            *judge_coverage(facts),
+            *note_harmless_failure(facts),
+            *judge_release(facts),
+        )
     )
     problems = [
         *judge_triggers(facts, start_state),
@@ -75,9 +78,7 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
         *judge_outcomes(facts, open_phases),
         *(
             problem
-            for payload in separate_payloads(
-                (each.schedule for each in facts.triggers), facts.runs, facts.now
-            )
+            for payload in separate_payloads(each.schedule for each in facts.triggers)
             for problem in judge_outcomes(*only_payload(facts, open_phases, payload))
         ),
         *judge_retries(facts),
@@ -100,8 +101,8 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     results = [end.at for run in facts.runs for end in run.completions.values()]
     if not is_idle:
         problems += judge_nodes(facts, open_phases, max(results, default=0))
-    # Last of its state, because an alert names only the first problem, and a third party may cause this one.
-    problems += judge_long_events(facts)
+    # An alert names only the first problem, and an old loss must not hide what stops the service now.
+    problems += judge_account(facts)
     problems = sorted(dict.fromkeys(problems), key=lambda problem: problem.state.rank)
     return ServiceHealth(
         facts.name,
@@ -115,4 +116,5 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
         facts.searched_since,
         facts.funds,
         tuple(f"{each.detail} {each.advice}" for each in outlook if each.state is NOTE),
+        facts.events,
     )

@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -14,9 +13,8 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.retries import MAX_RETRIES, as_retry_of
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts.port import EventScan, Occurrence, StartRejection
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejection
 from hourglass.extensions.schedules.contracts.skips import check_upstream
-from hourglass.extensions.services.triggers import read_trigger
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
@@ -375,12 +373,6 @@ async def is_upstream(insurer: Insurer, execution: ExecutionId, phase: int) -> b
 
 
 async def lost_start(insurer: Insurer, execution: ExecutionId, phase: int) -> str:
-    """Return the refusal that `hourglass status` reports for a schedule that awaits the phase's result."""
-    chain, schedules = insurer.world.chain, AsyncMock()
-    schedules.scan_events.return_value = EventScan(
-        (await chain.head()).number, (occurrence_of(insurer, execution, phase),)
-    )
-    sources = SimpleNamespace(chain=chain, schedules=schedules, deliveries=None, initiators=insurer.accounts)
-    (overview,) = await insurer.schedules.list_served_schedules(for_events=True)
-    window = SimpleNamespace(head=await chain.head(), cache=SimpleNamespace(cut_at=0))
-    return (await read_trigger(sources, window, await chain.workflow(insurer.version), overview, ())).lost
+    """Return the refusal for which the account of events counts the phase's result as lost, or ""."""
+    rejection = await start_rejection(insurer, execution, phase)
+    return rejection.detail if rejection and rejection.is_abandoned else ""

@@ -11,6 +11,10 @@ from hourglass.workflow.execution.state import ExecutionStatus
 UNHEALTHY, AT_RISK, UNKNOWN = ServiceState.UNHEALTHY, ServiceState.AT_RISK, ServiceState.UNKNOWN
 GRACE_S = 180
 """The time that a delivery, a feed update or an aggregator may be late. It allows for one failover."""
+WAITING_ADVICE = (
+    "A waiting event is not lost, and acts once the obstacle ends. Do not serve it by hand without dismissing it "
+    "first, with `hourglass workflow cancel --dismiss`."
+)
 PUBLISH_ADVICE = "Run `hourglass release publish` again, which completes an interrupted publication."
 
 

@@ -10,7 +10,6 @@ from hourglass.extensions.schedules.contracts.status import (
     format_time,
 )
 from hourglass.extensions.services.facts import (
-    EVENT_NOTICE_S,
     Receiver,
     Run,
     ServiceFacts,
@@ -34,6 +33,8 @@ from hourglass.workflow.streams.series import ContinuousPlan, decode_continuous_
 from hourglass.workflow.streams.tick_depth import read_delay_s
 
 STARTER_ADVICE = "The owner of its policy must list the schedule, with `hourglass policy allow-starter`."
+MISS_NOTICE_S = 86_400
+"""The time for which a `watch` that has worked before is at risk after one missed need."""
 ENDLESS_ACTIONS = 60
 """The actions without an idle tick after which changing calls are reported. They may be real work, so they go on."""
 PACE_ADVICE = (
@@ -159,7 +160,7 @@ def _judge_misses(
         if each["missed_since"] > served_until
     )
     # One brief failure of a keeper that has worked may only be a race that a rival won.
-    if misses and (is_repeated or not served_until or facts.now <= time + EVENT_NOTICE_S):
+    if misses and (is_repeated or not served_until or facts.now <= time + MISS_NOTICE_S):
         cause = error_text(bytes.fromhex(error)) if error else "they were not sent in time"
         detail = f"{_name(receiver)} has not acted since it missed the calls of {format_time(time)}: {cause}"
         reason = Reason.CALL_FAILS if error else Reason.CALL_EXPIRED

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from hourglass.errors import DefinitionError
-from hourglass.extensions.services.facts import EVENT_NOTICE_S, Run, ServiceFacts, find_permanent_errors
+from hourglass.extensions.services.facts import Run, ServiceFacts, find_permanent_errors
 from hourglass.extensions.services.health import ServiceProblem, ServiceState
 from hourglass.extensions.services.rules.common import (
     AT_RISK,
@@ -16,7 +16,6 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
     why_advice,
 )
-from hourglass.extensions.services.rules.outlook import NOTE
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProgress, Progress
 from hourglass.workflow.conditions.trigger_encoding import decode
@@ -26,7 +25,6 @@ from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.execution.watching import watches_present
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.series import decode_continuous_metadata
 
 EVIDENCE_S = 300
@@ -131,8 +129,8 @@ def judge_outcomes(
     phases = [
         (run, index, phase)
         for run in facts.runs
-        if _outcome_counts(facts, run)
         for index, phase in run.state.phases.items()
+        if _outcome_counts(facts, run, index)
     ]
     # Executions overlap, so the one that started last need not have the latest outcome.
     for run, index, phase in sorted(phases, key=lambda each: each[0].end_of(each[1]), reverse=True):
@@ -187,24 +185,6 @@ def _permanent_error(state: ServiceState, run: Run, index: PhaseIndex) -> Servic
     return build_problem(state, Reason.PERMANENT_ERROR, detail, why_advice(run.label))
 
 
-def excuse_rejected_events(facts: ServiceFacts) -> tuple[ServiceFacts, list[ServiceProblem]]:
-    """Replace an event's execution with a note for a day, if the phases that gave up have since served other events."""
-    kept, notes = list[Run](), list[ServiceProblem]()
-    for run in facts.runs:
-        phases, failed = run.version.definition.phases, sorted(find_permanent_errors(facts.reports, run))
-        worked = {
-            each.version.definition.phases[index].name
-            for each in _newer(facts, run)
-            for index in each.completions
-        }
-        is_excused = failed and all(phases[index].name in worked for index in failed)
-        if not is_excused or decode_event_payload(run.state.payload) is None:
-            kept.append(run)
-        elif facts.now - run.changed_at < EVENT_NOTICE_S:
-            notes.append(_permanent_error(NOTE, run, failed[0]))
-    return replace(facts, runs=tuple(kept)), notes
-
-
 def _is_missed(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
     """Return True if a failure caused a phase's skip, by the chain or by every aggregator that remembers the phase."""
     records = (each for report in facts.reports for each in report.get("awaited", ()))
@@ -213,14 +193,12 @@ def _is_missed(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
     return gate is not None and all(map(gate.is_missed, codes or [[]]))
 
 
-def _outcome_counts(facts: ServiceFacts, run: Run) -> bool:
-    """Return False if a new version may have repaired the execution's failure. Nothing makes up for a lost event."""
+def _outcome_counts(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
+    """Return False if a new version may have repaired a phase's failure, or the account of events judges it."""
     assert facts.latest is not None
-    is_recent = facts.now - run.changed_at < EVENT_NOTICE_S
-    return not run.is_void and (
-        run.version.workflow_id == facts.latest.workflow_id
-        or (is_recent and decode_event_payload(run.state.payload) is not None)
-    )
+    if run.state.execution_id in facts.accounted and index not in run.completions:
+        return False
+    return not run.is_void and run.version.workflow_id == facts.latest.workflow_id
 
 
 def judge_retries(facts: ServiceFacts) -> Iterator[ServiceProblem]:

@@ -7,7 +7,6 @@ from hourglass.certificate.table_rule import judge_table
 from hourglass.common.amounts import format_gwei
 from hourglass.extensions.costs.loads import CONSUMER_GAS
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER
-from hourglass.extensions.schedules.contracts.long_events import advise_on_long_events, describe_long_events
 from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
     format_ether,
@@ -25,6 +24,7 @@ from hourglass.extensions.services.rules.common import (
     GRACE_S,
     PUBLISH_ADVICE,
     UNHEALTHY,
+    WAITING_ADVICE,
     build_problem,
     has_open_stream,
     running_runs,
@@ -42,7 +42,14 @@ def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Service
     for trigger in facts.triggers:
         if trigger.schedule.is_active:
             # No running execution does the work of a new event.
-            yield from _judge_trigger(facts, trigger, UNHEALTHY if trigger.schedule.is_for_events else state)
+            problems = _judge_trigger(facts, trigger, UNHEALTHY if trigger.schedule.is_for_events else state)
+            is_waiting = trigger.schedule.is_for_events and trigger.due is not None
+            yield from (
+                replace(each, advice=f"{each.advice} {WAITING_ADVICE}")
+                if is_waiting and each.state is UNHEALTHY
+                else each
+                for each in problems
+            )
             yield from _judge_continuity(facts, trigger)
     active = sum(trigger.schedule.is_active for trigger in facts.triggers)
     if active >= max(1, facts.declared_triggers):
@@ -59,20 +66,6 @@ def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Service
         partial = f"Only {active} of its {facts.declared_triggers} triggers have a schedule on the chain."
         detail = partial if active else "No schedule on the chain starts it."
         yield build_problem(state, Reason.SERVICE_STOPPED, detail)
-
-
-def judge_long_events(facts: ServiceFacts) -> Iterator[ServiceProblem]:
-    """Yield one problem for each schedule that has missed long events.
-
-    The service would still act on the next event. If it were unhealthy, whoever can emit the event could raise a
-    critical alert at will, and keep it firing to hide a real failure.
-    """
-    for trigger in facts.triggers:
-        if trigger.long_events:
-            advice = advise_on_long_events(trigger.schedule.schedule)
-            yield build_problem(
-                AT_RISK, Reason.EVENT_TOO_LONG, describe_long_events(trigger.long_events), advice
-            )
 
 
 def _judge_continuity(facts: ServiceFacts, trigger: Trigger) -> Iterator[ServiceProblem]:
@@ -98,9 +91,6 @@ def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -
     if not trigger.is_trusted:
         detail = f"The creator does not trust its schedule {schedule.schedule} to start executions."
         yield build_problem(state, Reason.START_UNAUTHORIZED, detail, PUBLISH_ADVICE)
-    if trigger.lost:
-        advice = "If the work is owed, either retry that execution or do the work by hand."
-        yield build_problem(state, Reason.START_UNAUTHORIZED, f"A start was refused. {trigger.lost}", advice)
     if (
         (limits := schedule.limits)
         and schedule.usage

@@ -61,6 +61,8 @@ def perform_delivery_call(progress: CallState, data: bytes) -> None:
         starter, is_trusted = contract.decode_arguments("setStarter", data)
         starters, pair = progress.state.starters, {(progress.sender, starter)}
         progress.state = replace(progress.state, starters=starters | pair if is_trusted else starters - pair)
+        fields = {"creator": progress.sender, "starter": starter, "trusted": is_trusted}
+        progress.log("Deliveries", DELIVERIES, "StarterSet", **fields)
     else:
         _deliver(progress, DeliveryArguments(*contract.decode_arguments("deliver", data)))
 

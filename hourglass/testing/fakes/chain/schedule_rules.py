@@ -166,6 +166,7 @@ class ScheduleCall(DepositorCall[StoredSchedule]):
         if new_address in self.progress.state.schedules:
             new_address = _derive_schedule_address(owner, terms, len(self.progress.state.schedules))
         self.address = new_address
+        self.progress.log("TimedSchedule", new_address, "LimitsSet", limits=limits)
         self.progress.log(
             "Schedules", SCHEDULES, "ScheduleCreated", schedule=str(new_address), owner=str(owner)
         )
@@ -188,8 +189,10 @@ class ScheduleCall(DepositorCall[StoredSchedule]):
                 if record.is_paused and not is_paused:
                     self._reset_to_next_occurrence()
                 self._update(is_paused=is_paused)
+                self.progress.log("TimedSchedule", self.address, "PausedSet", isPaused=is_paused)
             case "setLimits", (limits,):
                 self._update(limits=SpendingLimits(*limits))
+                self.progress.log("TimedSchedule", self.address, "LimitsSet", limits=limits)
             case "cancel", (execution_id,):
                 self.perform(self.address, CancelExecution(ExecutionId(execution_id)))
             case "withdraw", (amount,):

@@ -380,11 +380,6 @@ CASES = {
         "unhealthy",
         "start_unauthorized",
     ),
-    "a retry's result that starts nothing": (
-        WAITING | {"triggers": (Trigger(OVERVIEW, lost="It has not reproduced a result."),)},
-        "unhealthy",
-        "start_unauthorized",
-    ),
     "start waits for the execution": (
         {
             "triggers": (

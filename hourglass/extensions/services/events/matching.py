@@ -1,0 +1,332 @@
+"""Finds the logs that match a service's schedules, the starts that name them, and the author's dismissals."""
+
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from hourglass.certificate.digests import workflow_id
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.dismissals import is_dismissal
+from hourglass.chain.port import ChainLog
+from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.contracts.events import meets_minimum
+from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview
+from hourglass.extensions.services.events import searches
+from hourglass.extensions.services.events.facts import EventStart, TriggerLog, digest_log, digest_payload
+from hourglass.extensions.services.events.memory import AccountMemory
+from hourglass.extensions.services.events.periods import Period, ScheduleChange, find_periods
+from hourglass.extensions.services.events.searches import LogSearch, follow_executions
+from hourglass.extensions.services.runs import MACHINE, longest_days
+from hourglass.extensions.services.sources import ServiceSources, Window, fields_of
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, Emitters, TopicFilter
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    Address,
+    BlockNumber,
+    ExecutionId,
+    WorkflowId,
+)
+from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.starting_event import (
+    LOGGED_TOPIC_COUNT,
+    PHASE_COMPLETED_TOPIC,
+    decode_event_payload,
+    is_phase_result_log,
+    name_topics_of,
+)
+
+T = TypeVar("T")
+
+SCHEDULE = "EventSchedule"
+END_EVENTS = "WorkflowCompleted", "WorkflowFailed", "WorkflowCancelled"
+MAX_SCHEDULES = MAX_ALTERNATIVES - 1
+"""The most event schedules of a service that are accounted for. One query names them all, and the creator."""
+
+
+class MatchedLog(NamedTuple):
+    """An event, with a schedule that has had to start it."""
+
+    log: TriggerLog
+    schedule: EventSchedule
+    is_watched: bool
+    """True if that schedule can still start it."""
+
+
+class Starter(NamedTuple):
+    """The account that made a schedule start an execution."""
+
+    account: Address
+    is_paid: bool
+    """True if the schedule reimbursed it, as it does only for its owner and for aggregators."""
+
+
+class EventGroup(NamedTuple):
+    """The equal logs of one transaction, which only a receipt tells apart, and the starts that name them."""
+
+    logs: tuple[MatchedLog, ...]
+    starts: tuple[tuple[EventStart, int], ...]
+    """Each start, oldest first, with the position in the transaction that it or the retried execution claims."""
+
+
+@dataclass(frozen=True, slots=True)
+class Matches:
+    """The events of a service, in the blocks that every search has covered."""
+
+    groups: Sequence[EventGroup]
+    starters: Mapping[bytes, Starter]
+    dismissals: frozenset[Address]
+    cut_at: int | None
+    """The block before which events may be missing, or None if none is."""
+
+
+@dataclass(slots=True)
+class EventMatcher:
+    """One reading's searches on the source chain. Every coroutine may raise ChainError."""
+
+    sources: ServiceSources
+    window: Window
+    memory: AccountMemory
+    latest: RegisteredWorkflow
+    since: int
+    first: BlockNumber
+    """The time and the block at which the account begins."""
+    _cut_at: list[int] = field(default_factory=list)
+
+    async def find(self, schedules: Sequence[ScheduleOverview]) -> Matches:
+        """Return the events of these event schedules."""
+        awaited = [each.awaits for each in schedules if each.awaits]
+        addresses = tuple(sorted(each.address for each in awaited))
+        started = load_contract(SCHEDULE).event_topic("Started")
+        initiators = tuple(map(_as_topic, (*addresses, self.latest.creator)))
+        topics = load_contract(MACHINE).event_topic("WorkflowExecutionStarted"), None, None, initiators
+        starts = await self._search(self.window.chain.state_machine, topics, _decode_start)
+        starters = await self._search(addresses, (started,), _decode_starter)
+        dismissals = await self._search_dismissals()
+        # Without its executions and its dismissal, an event would seem to be lost.
+        first = max(self._cut_at, default=self.first)
+        periods, logs = await self._find_periods(schedules), dict[TriggerLog, MatchedLog]()
+        live = [each for each in awaited if periods[each.address]]
+        for schedule in live:
+            own = periods[schedule.address]
+            for log in await self._find_logs(schedule, own, first, searches.MAX_LOGS // len(live)):
+                period = next((each for each in own if each.contains(log.block, log.log_index)), None)
+                # A schedule and its successor overlap during a replacement.
+                if period is not None and (period.is_open or log not in logs):
+                    logs[log] = MatchedLog(log, schedule, period.is_open)
+        return Matches(
+            group_events(sorted(logs.values(), key=lambda each: each.log[:2]), starts),
+            dict(starters),
+            frozenset(address for address, is_set in dict(dismissals).items() if is_set),
+            max(self._cut_at, default=None),
+        )
+
+    async def _search(
+        self,
+        emitter: Emitters,
+        topics: TopicFilter,
+        convert: Callable[[ChainLog], T | None],
+        first: int | None = None,
+    ) -> list[T]:
+        search: LogSearch[T] = self.memory.search(emitter, topics, first is None)
+        first = self.first if first is None else first
+        await search.extend(self.window, first, self.window.head.number, convert)
+        self._note_coverage(search, first, self.window.head.number)
+        return search.items
+
+    def _note_coverage(self, search: LogSearch[T], first: int, last: int) -> None:
+        if not search.covers(first, last):
+            self._cut_at.append(search.first if search.last >= last else last + 1)
+
+    async def _search_dismissals(self) -> list[tuple[Address, bool]]:
+        if (deliveries := self.sources.deliveries) is None:
+            return []
+        topics = load_contract("Deliveries").event_topic("StarterSet"), _as_topic(self.latest.creator)
+        return await self._search(deliveries.address, topics, _decode_dismissal)
+
+    async def _find_periods(self, schedules: Sequence[ScheduleOverview]) -> dict[Address, list[Period]]:
+        """Return each schedule's periods that reach into the account."""
+        periods = {
+            each.schedule: [Period(each.awaits.since)] if each.is_active else []
+            for each in schedules
+            if each.awaits
+        }
+        since = {
+            each.schedule: each.awaits.since
+            for each in schedules
+            if each.awaits and (not each.is_active or each.awaits.since > self.first)
+        }
+        if not since:
+            return periods
+        kinds = (tuple(map(load_contract(SCHEDULE).event_topic, ("PausedSet", "LimitsSet"))),)
+        changes = await self._search(tuple(sorted(since)), kinds, _decode_change)
+        changed = tuple(sorted({change.schedule for change in changes}))
+        lifetime, gaps = await self.window.with_earlier_blocks(self.window.not_before), len(self._cut_at)
+        if changed and lifetime.first < self.first:
+            changes = await self._search(changed, kinds, _decode_change, lifetime.first)
+        for address in changed if not self._cut_at[gaps:] else ():
+            own = [change for change in changes if change.schedule == address]
+            periods[address] = [
+                each for each in find_periods(own, since[address]) if each.end[0] >= self.first
+            ]
+        return periods
+
+    async def _find_logs(
+        self, schedule: EventSchedule, periods: Sequence[Period], first: int, max_logs: int
+    ) -> list[TriggerLog]:
+        assert self.sources.schedules is not None
+        at_least = await self.sources.schedules.minimum_event_value(schedule.address)
+        first, last = max(first, periods[0].first), int(min(periods[-1].end[0], self.window.head.number))
+        if is_phase_result_log(schedule.topics):
+            return [log for log in await self._find_results(schedule, at_least) if log.block >= first]
+        search: LogSearch[TriggerLog] = self.memory.search(
+            schedule.emitter, schedule.topics, schedule.address
+        )
+        if first > last:
+            return []
+        await search.extend(self.window, first, last, partial(_decode_trigger, at_least), max_logs)
+        self._note_coverage(search, first, last)
+        return search.items
+
+    async def _find_results(self, schedule: EventSchedule, at_least: int | None) -> list[TriggerLog]:
+        """Return the results of the upstream phase. A result's log names neither its workflow nor its phase."""
+        versions = await self._list_upstream_versions(schedule)
+        if not versions:
+            return []
+        machine, window = self.window.chain.for_state_machine(schedule.emitter), self.window
+        contract, (_, phase_name) = load_contract(MACHINE), name_topics_of(schedule.topics)
+        latest = await machine.workflow(versions[-1])
+        days = longest_days(latest) if latest else 0
+        first = await window.cache.first_block_at(self.since - days * DAY_S, window.head)
+        topics = contract.event_topic("WorkflowExecutionStarted"), None, tuple(versions)
+        starts = await self._search(schedule.emitter, topics, _decode_upstream_start, first)
+        trails = {
+            execution: self.memory.trail(block, schedule.address, execution, block)
+            for block, execution, _ in starts
+        }
+        kinds = PHASE_COMPLETED_TOPIC, *map(contract.event_topic, END_EVENTS)
+        unread = await follow_executions(
+            window,
+            schedule.emitter,
+            kinds,
+            trails,
+            partial(_decode_upstream_step, at_least),
+            lambda _, steps: bool(steps) and steps[-1].phase is None,
+        )
+        self._cut_at += [window.head.number + 1] * bool(unread)
+        awaited = dict[WorkflowId, set[int]]()
+        for version in {version for *_, version in starts}:
+            workflow = await machine.workflow(version)
+            names = [keccak(phase.name.encode()) for phase in workflow.definition.phases] if workflow else []
+            awaited[version] = {index for index, name in enumerate(names) if name == phase_name}
+        return [
+            step.log
+            for _, execution, version in starts
+            for step in trails[execution].items
+            if step.phase in awaited[version] and step.log is not None
+        ]
+
+    async def _list_upstream_versions(self, schedule: EventSchedule) -> list[WorkflowId]:
+        """Return the upstream workflow's latest versions, oldest first. The schedule has only its name's hash."""
+        chain, creator = self.window.chain, schedule.topics[LOGGED_TOPIC_COUNT] or bytes(WORD_BYTES)
+        machine, (wanted, _) = chain.for_state_machine(schedule.emitter), name_topics_of(schedule.topics)
+        owner = Address(creator[-ADDRESS_BYTES:])
+        subject = f"workflow name {schedule.emitter} {owner} {wanted!r}"
+        if (name := self.memory.recall(self.window, subject)) is None:
+            topics = load_contract(MACHINE).event_topic("WorkflowRegistered"), None, creator
+            gaps = len(self._cut_at)
+            names = await self._search(
+                schedule.emitter,
+                topics,
+                lambda log: fields_of(MACHINE, log)["name"],
+                await machine.start_block(),
+            )
+            if (name := next((each for each in names if keccak(each.encode()) == wanted), None)) is None:
+                # Any of the results may be missing.
+                self._cut_at[gaps:] = [self.window.head.number + 1] * bool(self._cut_at[gaps:])
+                return []
+            del self._cut_at[gaps:]
+            self.memory.remember(self.window, subject, name)
+        latest = await machine.latest_workflow(owner, name)
+        numbers = range(1, latest.version + 1)[-MAX_ALTERNATIVES:] if latest else ()
+        return [workflow_id(chain.chain_id, schedule.emitter, owner, name, number) for number in numbers]
+
+
+def group_events(logs: Sequence[MatchedLog], starts: Sequence[EventStart]) -> list[EventGroup]:
+    """Join logs and starts, both in chain order. A start whose event is fabricated or orphaned joins no group."""
+    by_content, claims = defaultdict(list), defaultdict(list)
+    for matched in logs:
+        by_content[matched.log.transaction, matched.log.digest].append(matched)
+    roots = dict[bytes, EventStart]()
+    for start in starts:
+        root = roots.get(start.transaction) if start.is_retry else start
+        if root is not None and root.digest == start.digest:
+            roots[start.execution] = root
+            claims[root.transaction, root.digest].append((start, root.position))
+    return [EventGroup(tuple(own), tuple(claims.get(key, ()))) for key, own in by_content.items()]
+
+
+class _UpstreamStep(NamedTuple):
+    """An upstream execution's result, or with the phase None, its end."""
+
+    phase: int | None
+    log: TriggerLog | None = None
+
+
+def _as_topic(address: Address) -> bytes:
+    return bytes(address).rjust(WORD_BYTES, b"\0")
+
+
+def _decode_trigger(at_least: int | None, log: ChainLog) -> TriggerLog | None:
+    if not meets_minimum(at_least, log):
+        return None
+    digest = digest_log(log.emitter, log.topics, log.data)
+    return TriggerLog(log.block, log.log_index, log.tx_hash, digest, len(log.data))
+
+
+def _decode_start(log: ChainLog) -> EventStart | None:
+    fields = fields_of(MACHINE, log)
+    if (event := decode_event_payload(fields["payload"])) is None:
+        return None
+    return EventStart(
+        log.block,
+        log.log_index,
+        ExecutionId(log.topics[1]),
+        WorkflowId(log.topics[2]),
+        Address(log.topics[3][-ADDRESS_BYTES:]),
+        event.transaction_hash,
+        event.index,
+        digest_payload(event),
+        event.is_retry,
+    )
+
+
+def _decode_starter(log: ChainLog) -> tuple[bytes, Starter]:
+    fields = fields_of(SCHEDULE, log)
+    return log.topics[2], Starter(fields["starter"], bool(fields["spent"]))
+
+
+def _decode_dismissal(log: ChainLog) -> tuple[Address, bool] | None:
+    fields = fields_of("Deliveries", log)
+    return (fields["starter"], fields["trusted"]) if is_dismissal(fields["starter"]) else None
+
+
+def _decode_change(log: ChainLog) -> ScheduleChange:
+    change, fields = ScheduleChange(log.block, log.log_index, log.emitter), fields_of(SCHEDULE, log)
+    if "isPaused" in fields:
+        return change._replace(is_paused=fields["isPaused"])
+    *_, runs = fields["limits"]
+    return change._replace(has_runs=runs > 0)
+
+
+def _decode_upstream_start(log: ChainLog) -> tuple[BlockNumber, bytes, WorkflowId]:
+    return log.block, log.topics[1], WorkflowId(log.topics[2])
+
+
+def _decode_upstream_step(at_least: int | None, log: ChainLog) -> _UpstreamStep:
+    if log.topics[0] != PHASE_COMPLETED_TOPIC or len(log.topics) != LOGGED_TOPIC_COUNT:
+        return _UpstreamStep(None)
+    return _UpstreamStep(int.from_bytes(log.topics[2]), _decode_trigger(at_least, log))

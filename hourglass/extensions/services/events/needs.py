@@ -1,0 +1,241 @@
+"""Collects the inputs of `find_need` for a service's events. Every coroutine may raise ChainError."""
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT, read_event_life_s
+from hourglass.chain.executions.execution_workflow import versions_back_from
+from hourglass.chain.executions.resuming import objection_to_automatic_resume
+from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.extensions.schedules.contracts.skips import check_upstream
+from hourglass.extensions.services.events.deliveries import DeliveryReader
+from hourglass.extensions.services.events.executions import ExecutionReader, has_miss, read_receipt
+from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventExecution, EventHistory
+from hourglass.extensions.services.events.memory import AccountMemory
+from hourglass.extensions.services.sources import ServiceSources, Window
+from hourglass.reasons import Reason
+from hourglass.records.story import Gate
+from hourglass.workflow.conditions.trigger_conditions import ResultDelivered
+from hourglass.workflow.conditions.waiting import awaited_conditions
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution.recovery import EventFacts, Need, Step, find_need
+from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
+from hourglass.workflow.starting_event import (
+    LOGGED_TOPIC_COUNT,
+    MAX_DATA_BYTES,
+    MAX_EVENT_AGE_S,
+    MAX_GUARDED_RESULT_AGE_S,
+    MAX_OWED_AGE_S,
+    StartingEvent,
+    encode_event_payload,
+    is_phase_result_log,
+    max_start_delay_s,
+    upstream_trust_of,
+)
+
+RESUME_LOOKUPS = 10
+"""The lookups that the check of one resume counts as."""
+MAX_EXACT_TIMES = 16
+"""The most blocks in a row whose times are read although the outcomes of their events do not depend on them."""
+
+
+@dataclass(slots=True)
+class NeedReader:
+    """One reading's needs. A coroutine that serves one event may also raise LookupsSpentError."""
+
+    sources: ServiceSources
+    window: Window
+    memory: AccountMemory
+    latest: RegisteredWorkflow
+    executions: ExecutionReader
+    deliveries: DeliveryReader
+    dismissals: frozenset[Address]
+    _times: dict[int, int] = field(default_factory=dict)
+
+    async def prepare(self, histories: Sequence[EventHistory]) -> None:
+        """Date the events that have failed or have not started, as exactly as their outcomes require."""
+        blocks = sorted({each.log.block for each in histories if not _is_plain(each)})
+        if not blocks:
+            return
+        now, earliest = self.window.head.timestamp, await self.window.time_of(blocks[0])
+        limits = [now - age_s for age_s in (MAX_GUARDED_RESULT_AGE_S, MAX_EVENT_AGE_S, MAX_OWED_AGE_S)]
+        async for version in versions_back_from(self.window.chain, self.latest, MAX_VERSIONS_SINCE_EVENT):
+            if version.registered_at <= earliest:
+                break
+            limits.append(version.registered_at)
+        await self._date(blocks, sorted(limits))
+
+    async def _date(self, blocks: Sequence[int], limits: Sequence[int]) -> None:
+        """Read the times of the blocks near a limit, and interpolate between two limits."""
+        first, last = await self.window.time_of(blocks[0]), await self.window.time_of(blocks[-1])
+        if len(blocks) <= MAX_EXACT_TIMES:
+            self._times |= {block: await self.window.time_of(block) for block in blocks}
+        elif bisect_right(limits, first) == bisect_right(limits, last):
+            span = blocks[-1] - blocks[0]
+            self._times |= {block: first + (last - first) * (block - blocks[0]) // span for block in blocks}
+        else:
+            await self._date(blocks[: len(blocks) // 2], limits)
+            await self._date(blocks[len(blocks) // 2 :], limits)
+
+    async def add_dismissal(self, history: EventHistory) -> EventHistory:
+        """Add whether the creator has dismissed the event."""
+        log, index = history.log, history.index
+        if not self.dismissals:
+            return history
+        if index is None and not history.is_alone:
+            index = await self.executions.read_index(log)
+        # A transaction's only event needs no receipt: its position there is at most that in its block.
+        key = "dismissed", log, index, self.dismissals
+        if (is_dismissed := self.memory.get(*key)) is None:
+            address_of = partial(dismissal_address, history.workflow, log.transaction)
+            candidates = range(log.log_index + 1) if index is None else (index,)
+            is_dismissed = self.memory.put(
+                any(address_of(each) in self.dismissals for each in candidates), *key
+            )
+        return replace(history, index=index, is_dismissed=is_dismissed)
+
+    async def add_need(self, history: EventHistory) -> EventHistory:
+        """Add the event's need, and omit the third parties' executions that have no bearing on it."""
+        log, topics, now = history.log, history.schedule.topics, self.window.head.timestamp
+        if log.data_bytes > MAX_DATA_BYTES:
+            detail = (
+                f"It has {log.data_bytes:,} bytes of data, so it started no execution. "
+                f"The limit is {MAX_DATA_BYTES:,} bytes."
+            )
+            return replace(history, need=Need(Step.LOST, Reason.EVENT_TOO_LONG, detail), executions=())
+        time = self._times.get(log.block, now)
+        life_s = (
+            0 if _is_plain(history) else await read_event_life_s(self.window.chain, self.latest, topics, time)
+        )
+        executions = tuple([each for each in history.executions if await self._counts(each, time + life_s)])
+        runs = [each.run for each in executions if not each.is_manual]
+        need = find_need(
+            EventFacts(time, topics, life_s, runs, history.is_dismissed, history.is_watched), now
+        )
+        if not runs and not history.is_dismissed and is_phase_result_log(topics):
+            need = await self._check_upstream(history) or need
+        if need.step in (Step.RESTART, Step.RESUME):
+            need = await self._check_resume(need, executions)
+        is_retryable = now - time <= max_start_delay_s(topics, is_owed=True)
+        return replace(history, need=need, executions=executions, is_retryable=is_retryable)
+
+    async def _check_resume(self, need: Need, executions: Sequence[EventExecution]) -> Need:
+        """Return the need, or a loss if operators would never accept an aggregator's retry."""
+        chain, views = self.window.chain, []
+        earlier = [each for each in executions if each.run.results and not each.is_manual]
+        if not earlier or self.sources.initiators is None:
+            return need
+        self.memory.spend(RESUME_LOOKUPS)
+        for execution in earlier:
+            if (view := await chain.execution(execution.start.execution)) is None:
+                raise ChainError(Reason.ENDPOINT_LAGS, f"The endpoint lacks execution {execution.label}.")
+            views.append(view)
+        if (objection := await objection_to_automatic_resume(chain, views, self.sources.initiators)) is None:
+            return need
+        step = Step.LOST if objection.is_final else need.step
+        return replace(need, step=step, detail=f"{need.detail} {objection.detail}")
+
+    async def _counts(self, execution: EventExecution, not_after: int) -> bool:
+        """Return False for a third party's execution that has no result, and that operators will give none."""
+        if execution.is_sponsored or execution.run.results:
+            return True
+        if execution.start.is_retry or execution.is_strangers_failure:
+            return False
+        # A late start would otherwise keep a lost event in progress.
+        return not execution.is_running or await self.window.time_of(execution.start.block) <= not_after
+
+    async def _check_upstream(self, history: EventHistory) -> Need | None:
+        """Return the need of an upstream result that must start nothing."""
+        subject = (
+            f"upstream {history.schedule.address} {history.log.transaction.hex()} {history.log.digest.hex()}"
+        )
+        if (detail := self.memory.recall(self.window, subject)) is not None:
+            return Need(Step.NOTHING, detail=detail)
+        authorization = Authorization(self.window.chain, self.sources.initiators)
+        rejection = await check_upstream(
+            authorization, self.latest.creator, await self.read_occurrence(history)
+        )
+        if rejection is None:
+            return None
+        if not rejection.is_over:
+            return Need(Step.WAIT)
+        if rejection.is_abandoned:
+            return Need(Step.LOST, rejection.reason, rejection.detail)
+        return Need(Step.NOTHING, detail=self.memory.remember(self.window, subject, rejection.detail))
+
+    async def read_occurrence(self, history: EventHistory) -> Occurrence:
+        """Return the event with all its data."""
+        self.memory.spend()
+        return await read_occurrence(self.window, history)
+
+    async def add_payload(self, history: EventHistory) -> EventHistory:
+        """Add the payload of a manual execution, unless operators would refuse one."""
+        if history.log.data_bytes > MAX_DATA_BYTES or upstream_trust_of(history.schedule.topics) is not None:
+            return history
+        if (event := self.memory.get("event", history.log)) is None:
+            event = self.memory.put((await self.read_occurrence(history)).event, "event", history.log)
+        return replace(history, index=event.index, payload=encode_event_payload(event))
+
+    async def add_late_waits(self, history: EventHistory) -> EventHistory:
+        """Add the phases that were skipped for want of a delivery, which has come since or still can."""
+        late = [
+            (execution.start.execution, index)
+            for execution in history.executions
+            for index in execution.causes
+            if await self._has_waited_in_vain(execution, index, history.deliveries)
+        ]
+        return replace(history, late_waits=frozenset(late)) if late else history
+
+    async def _has_waited_in_vain(
+        self, execution: EventExecution, index: PhaseIndex, deliveries: Sequence[Delivery]
+    ) -> bool:
+        definition, started = execution.version.definition, execution.state.phase(index).started
+        leaves = awaited_conditions(definition.phases[index].trigger_condition)
+        source = self.window.chain.chain_id
+        awaited = {
+            (each.phase_index, each.chain_id or source)
+            for each in leaves
+            if isinstance(each, ResultDelivered)
+        }
+        # The condition is judged as if every result had been delivered at once.
+        gate = Gate(execution.state, definition, index, dict.fromkeys(execution.run.results, 0))
+        if not awaited or not gate.has_expired or started is None or gate.holds is False:
+            return False
+        for each in deliveries:
+            is_awaited = each.execution.start == execution.start and (each.phase, each.chain_id) in awaited
+            if not is_awaited or each.state is DeliveryState.VOID:
+                continue
+            if gate.holds or each.block is None:
+                return True
+            if await (await self.deliveries.window_of(each.chain_id)).time_of(each.block) > started.deadline:
+                return True
+        return False
+
+
+async def read_occurrence(window: Window, history: EventHistory) -> Occurrence:
+    """Return an event in the form in which its schedule starts it. Raises ChainError."""
+    logs, schedule = await read_receipt(window, history.log), history.schedule
+    index = [each.log_index for each in logs].index(history.log.log_index)
+    log, topics = logs[index], logs[index].topics
+    if is_phase_result_log(schedule.topics):
+        topics += tuple(each or bytes(WORD_BYTES) for each in schedule.topics[LOGGED_TOPIC_COUNT:])
+    event = StartingEvent(log.emitter, history.log.transaction, index, topics, log.data)
+    return Occurrence(schedule.address, log.block, event)
+
+
+def _is_plain(history: EventHistory) -> bool:
+    """Return True if the event's age cannot matter, because its schedule's executions have missed nothing."""
+    executions = history.executions
+    return (
+        any(not each.is_manual for each in executions)
+        and all(
+            (each.is_sponsored or each.run.results) and not has_miss(each) and not each.is_cancelled
+            for each in executions
+        )
+        and all(each.state is DeliveryState.DELIVERED for each in history.deliveries)
+    )

@@ -1,0 +1,250 @@
+"""Gives an event exactly one outcome. This module does no I/O."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from shlex import quote
+from typing import NamedTuple
+
+from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventExecution, EventHistory
+from hourglass.extensions.services.health import EventOutcome, ServiceEvent
+from hourglass.extensions.services.rules.common import GRACE_S
+from hourglass.reasons import Reason
+from hourglass.records.story import Gate
+from hourglass.workflow.execution.miss_causes import MissCause
+from hourglass.workflow.execution.recovery import Step, find_missed_phases
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.streams.actions import is_owed
+
+AGAIN = {
+    Step.RESTART: "Aggregators will start it again.",
+    Step.RESUME: "Aggregators will run the rest again.",
+}
+
+
+class _Verdict(NamedTuple):
+    outcome: EventOutcome
+    reason: Reason | None = None
+    detail: str = ""
+
+
+def judge_event(history: EventHistory, now: int) -> ServiceEvent:
+    """Return an event's entry in the account, at a chain time."""
+    log, verdict = history.log, _decide(history, now)
+    executions = tuple(each.start.execution for each in history.executions)
+    entry = ServiceEvent(
+        verdict.outcome, log.transaction, log.block, log.log_index, history.index, executions
+    )
+    if verdict.outcome not in (EventOutcome.LOST, EventOutcome.IN_PROGRESS):
+        return replace(entry, reason=verdict.reason, detail=verdict.detail)
+    return replace(
+        entry,
+        reason=verdict.reason,
+        detail=verdict.detail,
+        retry_command=_retry_command(history) if verdict.outcome is EventOutcome.LOST else "",
+        dismiss_command=_dismiss_command(history),
+    )
+
+
+def _decide(history: EventHistory, now: int) -> _Verdict:
+    running = [each for each in history.executions if each.is_running]
+    if history.is_dismissed and not running and (history.is_unread or _is_unfinished(history)):
+        return _Verdict(EventOutcome.DISMISSED)
+    if history.is_unread:
+        return _Verdict(EventOutcome.IN_PROGRESS, Reason.HEALTH_UNKNOWN, "It has not been read in full.")
+    deliveries, need = _open_deliveries(history), history.need
+    pending = [each for each in deliveries if each.state is DeliveryState.PENDING]
+    lost = [each for each in deliveries if each.state is DeliveryState.LOST]
+    # While the event can still act, a report of a loss would invite a second action by hand.
+    if running or need.step in (Step.START, Step.WAIT, *AGAIN):
+        delays = *map(_describe_delivery, (*lost, *pending)), *_find_overdue_phases(running, now)
+        delay = next(filter(None, delays), None)
+        if not running and need.reason is not None:
+            delay = need.reason, f"{need.detail} {AGAIN.get(need.step, '')}".strip()
+        return _Verdict(EventOutcome.IN_PROGRESS, *delay or ())
+    is_cancelled = need.step is Step.DISMISSED and not _is_served_by_hand(history)
+    if not is_cancelled and (loss := _find_lost_work(history) or next(map(_describe_delivery, lost), None)):
+        remark = " Another of its results can still be delivered." * bool(pending)
+        return _Verdict(EventOutcome.LOST, loss[0], loss[1] + remark)
+    if pending:
+        return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, pending)), ()))
+    if is_cancelled:
+        return _Verdict(EventOutcome.DISMISSED)
+    outcome = EventOutcome.ACTED if _has_acted(history) else EventOutcome.NOT_NEEDED
+    return _Verdict(outcome, *_find_harmless_failure(history) or (None, need.detail))
+
+
+def _is_unfinished(history: EventHistory) -> bool:
+    """Return True if some of a dismissed event's work has not been done."""
+    if any(each.state in (DeliveryState.PENDING, DeliveryState.LOST) for each in _open_deliveries(history)):
+        return True
+    return not _is_served_by_hand(history) and (
+        history.need.step is not Step.NOTHING or _find_lost_work(history) is not None
+    )
+
+
+def _open_deliveries(history: EventHistory) -> list[Delivery]:
+    """Return the deliveries, without the lost ones whose phase a later execution has decided again."""
+    return [
+        delivery
+        for delivery in history.deliveries
+        if delivery.state is not DeliveryState.LOST
+        or not any(_has_decided_again(history, each, delivery) for each in history.executions)
+    ]
+
+
+def _has_decided_again(history: EventHistory, execution: EventExecution, lost: Delivery) -> bool:
+    """Return True if a later execution has run the phase of a lost result, or has found that it need not run."""
+    if execution.start <= lost.execution.start:
+        return False
+    results = {execution.name_of(index): result for index, result in execution.run.results.items()}
+    if results.get(lost.name):
+        return True
+    # Any other retry has an empty result in place of the calls, without running their phase.
+    started_at = min(map(execution.earliest_start, execution.run.results), default=0)
+    is_given_up = (
+        execution.is_by_owner and _may_run_again(history, lost) and (lost.expires_at or 0) < started_at
+    )
+    return (execution.is_manual or is_given_up) and (lost.name in results or _is_finished(execution))
+
+
+def _may_run_again(history: EventHistory, lost: Delivery) -> bool:
+    """Return True if the owner's retry runs a lost result's phase: its calls have expired, and none depend on them."""
+    definition, dependants = lost.execution.version.definition, {lost.phase}
+    while (
+        more := {
+            PhaseIndex(index)
+            for index, phase in enumerate(definition.phases)
+            if dependants & set(phase.dependencies)
+        }
+        - dependants
+    ):
+        dependants |= more
+    return (
+        lost.is_on_source
+        and lost.expires_at is not None
+        and all(
+            each.state is DeliveryState.LOST
+            for each in history.deliveries
+            if each.execution.start == lost.execution.start and each.phase in dependants
+        )
+    )
+
+
+def _is_finished(execution: EventExecution) -> bool:
+    has_ended = execution.state.status in (ExecutionStatus.COMPLETED, ExecutionStatus.FAILED)
+    return has_ended and not find_missed_phases(execution.run)
+
+
+def _is_served_by_hand(history: EventHistory) -> bool:
+    return any(
+        each.is_manual and _is_finished(each) and not _find_wrong_skips(history, each)
+        for each in history.executions
+    )
+
+
+def _find_lost_work(history: EventHistory) -> tuple[Reason, str] | None:
+    """Return why some phase that can act will not run."""
+    need = history.need
+    if _is_served_by_hand(history):
+        return None
+    if need.step is Step.LOST:
+        assert need.reason is not None
+        return need.reason, need.detail
+    scheduled = [each for each in history.executions if not each.is_manual]
+    if not scheduled or not (skipped := _find_wrong_skips(history, latest := scheduled[-1])):
+        return None
+    subject = f"Phase {latest.name_of(skipped[0])!r} of execution {latest.label} was skipped at its deadline"
+    if (latest.start.execution, skipped[0]) in history.late_waits:
+        return Reason.DELIVERY_OVERDUE, f"{subject}, because the delivery that it awaited was late."
+    return Reason.QUORUM_NOT_REACHED, f"{subject}, although its condition held."
+
+
+def _find_wrong_skips(history: EventHistory, execution: EventExecution) -> list[PhaseIndex]:
+    """Return the phases whose skip at a deadline has cost an effect, although the chain shows that it was no decision.
+
+    Only a workflow without `rules` has such skips.
+    """
+    definition = execution.version.definition
+    gates = (Gate(execution.state, definition, index) for index in execution.causes)
+    wrong = {
+        gate.index
+        for gate in gates
+        if gate.has_expired and (gate.holds or (execution.start.execution, gate.index) in history.late_waits)
+    }
+    if not wrong:
+        return []
+    causes = {**execution.causes, **dict.fromkeys(wrong, MissCause.OUTAGE)}
+    return [index for index in find_missed_phases(replace(execution.run, causes=causes)) if index in wrong]
+
+
+def _describe_delivery(delivery: Delivery) -> tuple[Reason, str] | None:
+    if (obstacle := delivery.obstacle) is None:
+        return None
+    subject = f"The result of phase {delivery.name!r} in execution {delivery.execution.label}"
+    where = f"{delivery.consumer or 'a consumer'} on chain {delivery.chain_id}"
+    separator = "." if obstacle.detail[:1].isupper() else ":"
+    return (
+        obstacle.reason,
+        f"{subject} was not delivered to {where}{separator} {obstacle.detail.rstrip('.')}.",
+    )
+
+
+def _find_overdue_phases(running: Sequence[EventExecution], now: int) -> Iterator[tuple[Reason, str]]:
+    """Yield the attempts that are open long after their deadlines, as aggregators leave them during an outage."""
+    for execution in (each for each in running if each.is_sponsored or each.run.results):
+        for index in execution.state.open_phases:
+            if (started := execution.state.phase(index).started) and now > started.deadline + GRACE_S:
+                subject = f"Phase {execution.name_of(index)!r} of execution {execution.label}"
+                yield Reason.QUORUM_NOT_REACHED, f"{subject} is past its deadline, and has no result."
+
+
+def _has_acted(history: EventHistory) -> bool:
+    if history.deliveries:
+        return any(each.state is DeliveryState.DELIVERED for each in history.deliveries)
+    # Without a consumer, whoever reads the execution most likely reads its last phase.
+    return any(
+        not each.consumers and _last_chain(each).intersection(each.payloads) for each in history.executions
+    )
+
+
+def _last_chain(execution: EventExecution) -> set[PhaseIndex]:
+    """Return the last phase that is no fallback, and its fallbacks."""
+    definition = execution.version.definition
+    last = max(set(map(PhaseIndex, range(len(definition.phases)))) - definition.fallbacks)
+    return set(definition.fallback_chain(last))
+
+
+def _find_harmless_failure(history: EventHistory) -> tuple[Reason, str] | None:
+    for execution in history.executions[-1:]:
+        for index, cause in sorted(execution.causes.items()):
+            phase = execution.state.phase(index)
+            if phase.fallback is None and not (
+                phase.status is PhaseStatus.SKIPPED and cause is MissCause.UNMET
+            ):
+                reason = Reason.PERMANENT_ERROR if cause is MissCause.PERMANENT else Reason.QUORUM_NOT_REACHED
+                subject = f"Phase {execution.name_of(index)!r} of execution {execution.label}"
+                return reason, f"{subject} got no result, which has cost no delivery."
+    return None
+
+
+def _retry_command(history: EventHistory) -> str:
+    scheduled = [each for each in history.executions if not each.is_manual]
+    lost = (each for each in _open_deliveries(history) if each.state is DeliveryState.LOST)
+    has_work = _find_lost_work(history) is not None or any(_may_run_again(history, each) for each in lost)
+    if scheduled and has_work and history.is_watched and history.is_retryable:
+        return f"hourglass workflow retry {scheduled[-1].label}"
+    # An unrelated execution would repeat the results that have acted, or still can.
+    may_repeat = any(
+        each.state is not DeliveryState.LOST or is_owed(each.result) for each in history.deliveries
+    )
+    if history.payload is None or may_repeat:
+        return ""
+    return f"hourglass workflow execute {quote(history.workflow)} --input 0x{history.payload.hex()}"
+
+
+def _dismiss_command(history: EventHistory) -> str:
+    if history.executions:
+        return f"hourglass workflow cancel --dismiss {history.executions[-1].label}"
+    event = f"0x{history.log.transaction.hex()}" + ("" if history.is_alone else f":{history.log.log_index}")
+    return f"hourglass workflow cancel --dismiss --workflow {quote(history.workflow)} --event {event}"

@@ -1,0 +1,255 @@
+"""Builds a service's account of events with bulk queries, and lookups only for events that have not acted."""
+
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import chain
+from typing import NamedTuple
+
+from hourglass.chain.port import Block
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.contracts.status import format_time
+from hourglass.extensions.services.events.deliveries import DeliveryReader
+from hourglass.extensions.services.events.executions import ExecutionReader, has_miss
+from hourglass.extensions.services.events.facts import (
+    ACCOUNT_DAYS,
+    Delivery,
+    DeliveryState,
+    EventExecution,
+    EventHistory,
+    TriggerLog,
+)
+from hourglass.extensions.services.events.matching import MAX_SCHEDULES, EventGroup, EventMatcher, Matches
+from hourglass.extensions.services.events.memory import AccountMemory, LookupsSpentError
+from hourglass.extensions.services.events.needs import NeedReader
+from hourglass.extensions.services.events.outcomes import judge_event
+from hourglass.extensions.services.health import EventAccount, EventOutcome, ServiceEvent
+from hourglass.extensions.services.sources import ServiceSources, Window
+from hourglass.monitoring.event_loop import LoopThrottle
+from hourglass.reasons import Reason
+from hourglass.records.event_log import REORG_DEPTH
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.execution.recovery import Need, Step
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex
+from hourglass.workflow.schedules.terms import DAY_S
+
+MAX_KEPT_ITEMS = 300_000
+"""The logs and entries that are kept for all services but the one that was read last."""
+MAX_PAYLOADS = 20
+"""The latest lost events for which a receipt is read to give the command that runs them by hand."""
+SETTLED = EventOutcome.ACTED, EventOutcome.NOT_NEEDED
+
+
+class AccountReading(NamedTuple):
+    """An account, with the facts behind it."""
+
+    account: EventAccount
+    gaps: tuple[str, ...]
+    """A sentence for each part that could not be covered."""
+    histories: dict[TriggerLog, EventHistory]
+    """The events that no earlier reading had settled."""
+    executions: frozenset[ExecutionId]
+    """The executions that name one of the events."""
+
+
+@dataclass(slots=True)
+class AccountReader:
+    """Reads the accounts of one network's services. Keep it between reads, because it caches what is final."""
+
+    sources: ServiceSources
+    _memories: dict[tuple[Address, str], AccountMemory] = field(default_factory=dict)
+    """The least recently read service comes first."""
+
+    async def read(
+        self,
+        window: Window,
+        open_window: Callable[[ChainId], Awaitable[Window]],
+        latest: RegisteredWorkflow,
+        schedules: Sequence[ScheduleOverview],
+    ) -> AccountReading:
+        """Return the account of these event schedules. `open_window` opens a destination chain. Raises ChainError."""
+        key = latest.creator, latest.definition.name
+        memory = self._memories.pop(key, None) or AccountMemory()
+        while sum(each.count_items() for each in self._memories.values()) > MAX_KEPT_ITEMS:
+            del self._memories[next(iter(self._memories))]
+        self._memories[key] = memory
+        memory.begin_reading()
+        since = max(_first_day(window.head), window.not_before)
+        first = max(window.floor, await window.cache.first_block_at(since, window.head))
+        # The active schedules are kept, and then the latest.
+        chosen = sorted(schedules, key=lambda each: each.is_active)[-MAX_SCHEDULES:]
+        matches = await EventMatcher(self.sources, window, memory, latest, since, first).find(chosen)
+        executions = ExecutionReader(window, memory, latest, matches.starters)
+        deliveries = DeliveryReader(self.sources, window, memory, open_window)
+        needs = NeedReader(self.sources, window, memory, latest, executions, deliveries, matches.dismissals)
+        audit = _Audit(window, memory, latest, matches, executions, deliveries, needs)
+        entries = await audit.run()
+        gaps = list(dict.fromkeys(deliveries.failures))
+        if len(schedules) > MAX_SCHEDULES:
+            gaps.append(f"Only {MAX_SCHEDULES} of the service's {len(schedules)} event schedules were read.")
+        if matches.cut_at is not None:
+            cut_at = format_time(await window.time_of(matches.cut_at))
+            gaps.append(f"The search for events reached its limit, so those before {cut_at} may be missing.")
+        if any(each.reason is Reason.HEALTH_UNKNOWN for each in entries):
+            gaps.append("Some events could not be read in full within the limits of one reading.")
+        memory.end_reading()
+        named = frozenset(start.execution for group in matches.groups for start, _ in group.starts)
+        return AccountReading(
+            EventAccount(since, tuple(entries), not gaps), tuple(gaps), audit.histories, named
+        )
+
+
+def _first_day(head: Block) -> int:
+    return max(0, head.timestamp // DAY_S - ACCOUNT_DAYS) * DAY_S
+
+
+@dataclass(slots=True)
+class _Audit:
+    """One reading's judgement of the matched events. Every coroutine may raise ChainError."""
+
+    window: Window
+    memory: AccountMemory
+    latest: RegisteredWorkflow
+    matches: Matches
+    executions: ExecutionReader
+    deliveries: DeliveryReader
+    needs: NeedReader
+    histories: dict[TriggerLog, EventHistory] = field(default_factory=dict)
+    _throttle: LoopThrottle = field(default_factory=LoopThrottle)
+
+    async def run(self) -> list[ServiceEvent]:
+        """Return every event's entry, oldest first."""
+        entries, groups = dict[EventGroup, list[ServiceEvent]](), list[EventGroup]()
+        for group in self.matches.groups:
+            entries[group] = self.memory.get(group) or []
+            if not entries[group]:
+                groups.append(group)
+            await self._throttle.pause()
+        found = await self.executions.read(start for group in groups for start, _ in group.starts)
+        # Failures get the lookups first, so that no number of harmless events can hide one.
+        groups.sort(key=lambda group: (_rank(group, found), -group.logs[0].log.block))
+        counts = Counter(each.log.transaction for group in self.matches.groups for each in group.logs)
+        histories = [each for group in groups for each in await self._open(group, found, counts)]
+        histories = await self._add_deliveries(histories)
+        await self.needs.prepare(histories)
+        for history in histories:
+            self.histories[history.log] = await self._complete(history)
+            await self._throttle.pause()
+        await self._add_examinations()
+        await self._add_payloads()
+        for group in groups:
+            own = [self.histories[each.log] for each in group.logs]
+            judged = entries[group] = [judge_event(each, self.window.head.timestamp) for each in own]
+            if all(each.outcome in SETTLED for each in judged) and all(map(self._is_settled, own)):
+                self.memory.put(judged, group)
+            await self._throttle.pause()
+        return sorted(chain.from_iterable(entries.values()), key=lambda each: (each.block, each.log_index))
+
+    async def _open(
+        self, group: EventGroup, found: dict[ExecutionId, EventExecution], counts: Counter[bytes]
+    ) -> list[EventHistory]:
+        """Return the events of a group, each with its executions."""
+        is_unread = any(start.execution in self.executions.unread for start, _ in group.starts)
+        try:
+            indices = await self.executions.find_indices(group, found)
+        except LookupsSpentError:
+            indices, is_unread = [None] * len(group.logs), True
+        histories = []
+        for matched, index in zip(group.logs, indices, strict=True):
+            own = (found.get(start.execution) for start, claimed in group.starts if claimed == index)
+            # Operators refuse an execution that precedes its event, as one can after a reorg.
+            executions = tuple(
+                each for each in own if each and (each.start.block >= matched.log.block or each.run.results)
+            )
+            histories.append(
+                EventHistory(
+                    self.latest.definition.name,
+                    matched.log,
+                    matched.schedule,
+                    Need(Step.WAIT),
+                    index,
+                    executions,
+                    is_watched=matched.is_watched,
+                    is_alone=counts[matched.log.transaction] == 1,
+                    is_unread=is_unread,
+                )
+            )
+        return histories
+
+    async def _add_deliveries(self, histories: Sequence[EventHistory]) -> list[EventHistory]:
+        by_execution = defaultdict[ExecutionId, list[Delivery]](list)
+        for delivery in await self.deliveries.find([each for own in histories for each in own.executions]):
+            by_execution[delivery.execution.start.execution].append(delivery)
+        return [
+            replace(
+                own,
+                deliveries=tuple(
+                    each for run in own.executions for each in by_execution[run.start.execution]
+                ),
+            )
+            for own in histories
+        ]
+
+    async def _complete(self, history: EventHistory) -> EventHistory:
+        """Add the event's dismissal, the causes of its failures, and its need."""
+        try:
+            history = await self.needs.add_dismissal(history)
+            if history.is_unread:
+                return history
+            executions = [await self._explain(each, history) for each in history.executions]
+            return await self.needs.add_need(replace(history, executions=tuple(executions)))
+        except LookupsSpentError:
+            return replace(history, is_unread=True)
+
+    async def _explain(self, execution: EventExecution, history: EventHistory) -> EventExecution:
+        if not execution.is_strangers_failure:
+            execution = await self.executions.add_causes(execution)
+        if execution.is_running or (history.deliveries and not execution.causes):
+            return execution
+        indices = map(PhaseIndex, range(len(execution.version.definition.phases)))
+        consumers = [each for each in indices if await self.deliveries.consumers_of(execution.version, each)]
+        return replace(execution, consumers=frozenset(consumers))
+
+    async def _add_examinations(self) -> None:
+        """Find out why results are undelivered, and then which waits for them were cut short."""
+        pending = [
+            delivery
+            for history in self.histories.values()
+            for delivery in history.deliveries
+            if delivery.state is DeliveryState.PENDING and not history.is_dismissed
+        ]
+        examined = {each.key: each for each in await self.deliveries.examine(pending)}
+        for log, history in self.histories.items():
+            deliveries = tuple(examined.get(each.key, each) for each in history.deliveries)
+            is_unread = any(each.execution.start.execution in self.deliveries.unread for each in deliveries)
+            history = replace(history, deliveries=deliveries, is_unread=history.is_unread or is_unread)
+            self.histories[log] = await self.needs.add_late_waits(history)
+            await self._throttle.pause()
+
+    async def _add_payloads(self) -> None:
+        now, count = self.window.head.timestamp, 0
+        for log, history in sorted(self.histories.items(), reverse=True):
+            entry = judge_event(history, now)
+            if entry.outcome is EventOutcome.LOST and not entry.retry_command and count < MAX_PAYLOADS:
+                count += 1
+                with suppress(LookupsSpentError):
+                    self.histories[log] = await self.needs.add_payload(history)
+            await self._throttle.pause()
+
+    def _is_settled(self, history: EventHistory) -> bool:
+        """Return True if no reorg can change the event's logs or deliveries."""
+        last = max((each.events[-1].block for each in history.executions), default=history.log.block)
+        return last < self.window.head.number - REORG_DEPTH and not any(
+            each.start.execution in self.deliveries.unsettled for each in history.executions
+        )
+
+
+def _rank(group: EventGroup, found: dict[ExecutionId, EventExecution]) -> int:
+    """Return 0 for an event with a failed execution, 1 for one with a timeout, and 2 for any other."""
+    executions = [found[start.execution] for start, _ in group.starts if start.execution in found]
+    own = [each for each in executions if each.is_sponsored]
+    if any(each.state.status is ExecutionStatus.FAILED for each in own):
+        return 0
+    return 1 if any(map(has_miss, own)) else 2

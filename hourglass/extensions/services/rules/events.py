@@ -1,0 +1,81 @@
+"""The rules for the account of events."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from hourglass.extensions.services.facts import ServiceFacts
+from hourglass.extensions.services.health import EventOutcome, ServiceEvent, ServiceProblem
+from hourglass.extensions.services.rules.common import (
+    UNHEALTHY,
+    UNKNOWN,
+    WAITING_ADVICE,
+    build_problem,
+    why_advice,
+)
+from hourglass.extensions.services.rules.outlook import NOTE
+from hourglass.reasons import Reason
+
+GAP_ADVICE = (
+    "`hourglass status --watch` continues with each reading, and so does each run that keeps its cache."
+)
+
+
+def judge_account(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield a problem for each reason for which events are delayed or lost, and for each gap in the account."""
+    if facts.events is None:
+        return
+    for reason, events in _by_reason(facts.events.with_outcome(EventOutcome.IN_PROGRESS)):
+        if reason is not Reason.HEALTH_UNKNOWN:
+            event, others = events[0], _count_others(events, "later", "delayed")
+            detail = f"{name_event(event)} is delayed. {event.detail}{others}"
+            yield build_problem(UNHEALTHY, reason, detail, f"{_explain(event)} {WAITING_ADVICE}".strip())
+    for reason, events in _by_reason(facts.events.with_outcome(EventOutcome.LOST)):
+        event, others = events[-1], _count_others(events, "earlier", "lost")
+        detail = f"{name_event(event)} is lost. {event.detail}{others}"
+        yield build_problem(UNHEALTHY, reason, detail, advise_on_loss(event))
+    for gap in facts.event_gaps:
+        yield build_problem(UNKNOWN, Reason.HEALTH_UNKNOWN, gap, GAP_ADVICE)
+
+
+def note_harmless_failure(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield a note if the latest event that has been served had a failure."""
+    entries = facts.events.entries if facts.events else ()
+    served = (
+        each for each in reversed(entries) if each.outcome in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED)
+    )
+    if (event := next(served, None)) is not None and event.reason is not None:
+        yield build_problem(NOTE, event.reason, event.detail, _explain(event))
+
+
+def name_event(event: ServiceEvent) -> str:
+    """Return an event as the subject of a sentence."""
+    return f"The event in transaction 0x{event.transaction_hash.hex()}"
+
+
+def advise_on_loss(event: ServiceEvent) -> str:
+    """Return the commands that end the report of a lost event."""
+    if not event.retry_command:
+        return (
+            f"If its work is still needed, do it by hand. Dismiss the event with `{event.dismiss_command}`."
+        )
+    return f"Remove the cause, and retry it with `{event.retry_command}`, or dismiss it with `{event.dismiss_command}`."
+
+
+def _by_reason(events: Sequence[ServiceEvent]) -> list[tuple[Reason, list[ServiceEvent]]]:
+    groups = defaultdict[Reason, list[ServiceEvent]](list)
+    for event in events:
+        if event.reason is not None:
+            groups[event.reason].append(event)
+    # An alert names only the first problem, and whoever can emit the event can make it too long.
+    return sorted(groups.items(), key=lambda group: group[0] is Reason.EVENT_TOO_LONG)
+
+
+def _count_others(events: Sequence[ServiceEvent], order: str, state: str) -> str:
+    if len(events) == 1:
+        return ""
+    subject = f"One {order} event is" if len(events) == 2 else f"{len(events) - 1:,} {order} events are"
+    return f" {subject} {state} for the same reason."
+
+
+def _explain(event: ServiceEvent) -> str:
+    return why_advice(f"0x{event.executions[-1].hex()}") if event.executions else ""
