@@ -14,8 +14,8 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
-TRUST_SLOTS = (10, 7, 8, 9, 11)
-"""The storage slot of `TrustPolicy._trust` in each released build. No view shows a retired definition's period."""
+TRUST_SLOTS = (12, 10)
+"""The storage slot of `TrustPolicy._trust` in the current build and in earlier ones. No view shows a past period."""
 TIME_BITS = 64
 
 

@@ -21,6 +21,7 @@ from hourglass.chain.executions.resume_plan import (
     ResumePlan,
     RetryStart,
     plan_resume,
+    primary_name,
     primary_of,
 )
 from hourglass.chain.executions.retries import MAX_VERSIONS, VersionPhase, find_remotely_consumed
@@ -206,10 +207,15 @@ class Resumes:
         """Object if a consumer could act on a phase's result a second time. Only a forwarder ignores an empty one."""
         places = list_places(resume.executions, versions, resume.plan)
         phases = list(dict.fromkeys(phase for phase, _ in places))
-        consumers = await self._consumers.find({each.workflow_id: each for each in versions}, phases)
+        by_id = {each.workflow_id: each for each in versions}
+        consumers = await self._consumers.find(by_id, phases)
         forwarders = await find_forwarders(self.chain, sorted(set[Address]().union(*consumers.values())))
         for phase, result in places:
-            if phase in consumers and (result.signed or not set() < consumers[phase] <= forwarders):
+            if phase not in consumers:
+                continue
+            # A value's own consumer may only look like a forwarder. That of a former phase in its place is one.
+            is_own = primary_name(by_id[phase[0]].definition, phase[1]) == result.name
+            if (result.signed and is_own) or not set() < consumers[phase] <= forwarders:
                 return _consumed_objection(result)
         served = {result.name for phase, result in places if phase in consumers}
         if unserved := set(resume.plan.expired) - served:

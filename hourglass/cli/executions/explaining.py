@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.executions.past_consumers import find_forwarders
 from hourglass.chain.executions.retries import find_retried
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id
@@ -40,6 +41,7 @@ from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.streams.actions import holds_calls
 
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
 """Matches an Ethereum address. `hourglass why` treats such an argument as a schedule's address."""
@@ -265,13 +267,27 @@ async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -
         return {"advice": f"{REVERT_ADVICE} To replace a call that can never succeed:", "steps": steps}
     if pending and cause is Reason.EXECUTION_CANCELLED:
         return {"advice": PENDING_ADVICE}
-    if not is_event or states or not _has_failed(execution.status, cause):
+    if (
+        not is_event
+        or not _has_failed(execution.status, cause)
+        or not await _delivers_only_calls(chain, story)
+    ):
         return {}
     latest = (await find_executions(chain, execution.execution_id, Progress()))[-1]
     if latest.execution_id == execution.execution_id:
         return {"retry": f"hourglass workflow retry {label}"}
     outcome = f"The event has run again, and that execution's status is {latest.status.name}."
     return {"advice": f"{outcome} See `hourglass why 0x{latest.execution_id.hex()}`."}
+
+
+async def _delivers_only_calls(chain: EvmChain, story: Story) -> bool:
+    """Return True if every result for a consumer is calls for a forwarder, which a retry keeps. Raises ChainError."""
+    delivering = {index: states for index, states in (story.deliveries or {}).items() if states}
+    results = (story.execution.phase(index).completed for index in delivering)
+    if any(each and each.result and not holds_calls(each.result) for each in results):
+        return False
+    local = {state.consumer for states in delivering.values() for state in states if state.chain_id is None}
+    return await find_forwarders(chain, sorted(local)) == local
 
 
 def _has_failed(status: ExecutionStatus, cause: Reason | None) -> bool:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,6 +13,18 @@ import yaml
 from support.chain.backends import open_anvil_chain
 from support.chain.real_safe import RealSafe
 from support.chain.released_schedules import FIRST, deploy_schedules_build
+from support.chain.resumes import (
+    AGGREGATOR,
+    DESK,
+    EXPIRING,
+    SELECTOR,
+    Office,
+    break_off,
+    claims,
+    dismiss,
+    following,
+    two_steps,
+)
 from support.chain.retries import (
     AUDIT,
     CONSUMER,
@@ -30,24 +43,34 @@ from support.chain.safe_commands import SafeUser
 from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner, Result
 
+from agent.reading.kept_results import check_destination_policy
+from agent.reading.other_chains import OtherChain
 from agent.reading.report_reader import ReportReader
+from hourglass.certificate.digests import definition_hash, phase_definition_tuple, phase_options_tuple
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.calls import CallContract, CheckPhaseTimeout
+from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.past_consumers import SETUP_S
+from hourglass.chain.executions.resume_plan import RetryStart, plan_resume
+from hourglass.chain.executions.resuming import read_past_execution
 from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.localnet.deployment import DEPLOY_GAS, DeploymentScript
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY
+from hourglass.testing.chain_under_test import OTHER_SET, THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.release import with_release
+from hourglass.workflow.rules import Rules
 from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
@@ -87,7 +110,7 @@ class Author:
 
 
 @pytest.fixture
-async def author(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Author]:
+async def newcomer(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Author]:
     async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
         chain = evm(world)
         schedules = EvmSchedules(chain, deployed.schedules)
@@ -100,9 +123,16 @@ async def author(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Aut
             return EMITTER
 
         insurer = Insurer(replace(world, log=log), schedules, deployed.deliveries, accounts)
-        await insurer.register(cover(), PAY)
+        await insurer.register(cover())
         await insurer.create_schedule()
         yield Author(insurer, anvil, deployed.settings(anvil.rpc_url, anvil.chain_id), tmp_path)
+
+
+@pytest.fixture
+async def author(newcomer: Author) -> Author:
+    """Return an author whose phase `pay` has a consumer that is no forwarder."""
+    await newcomer.insurer.set_consumer(PAY, CONSUMER)
+    return newcomer
 
 
 async def test_an_old_event_runs_again_with_the_latest_version_until_a_phase_has_acted(
@@ -271,12 +301,173 @@ async def test_a_running_execution_gets_no_advice_to_execute_by_hand(author):
     assert ("workflow execute" in refusal, "still running" in refusal) == (False, True)
 
 
-async def test_an_event_is_not_retried_once_a_result_has_started_another_workflow(author):
-    insurer, definition = author.insurer, cover()
-    failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
+@pytest.mark.parametrize("is_kept", [False, True])
+async def test_a_result_that_has_started_another_workflow_rules_out_a_retry_unless_it_is_kept(
+    newcomer, is_kept
+):
+    insurer, definition = newcomer.insurer, cover("rain", "check", "refund", "audit")
+    await insurer.register(definition)
+    results = [RAINFALL, RAINFALL, PAYOUT] if is_kept else [RAINFALL]
+    failed = await insurer.fail(await insurer.start(await insurer.emit()), *results)
     topics = PHASE_COMPLETED_TOPIC, failed, *[bytes(32)] * 4
     result = StartingEvent(evm(insurer.world).state_machine, bytes(32), 0, topics, b"")
     payer = await insurer.world.register_workflow(replace(definition, name="payer"))
     follower = await insurer.world.execute(payer, encode_event_payload(result))
     await insurer.fail(follower)  # it can still be retried
-    assert f"has started execution 0x{follower.hex()}" in await author.refusal(failed)
+    if is_kept:
+        assert await insurer.kept(await newcomer.retry(failed)) == {
+            "rain": RAINFALL,
+            "check": RAINFALL,
+            "refund": b"",
+        }
+    else:
+        assert f"has started execution 0x{follower.hex()}" in await newcomer.refusal(failed)
+
+
+DELAY_S, OVERLAP_S = 3_600, 60
+ALL_PHASES = 2**32 - 1
+
+
+@dataclass
+class Service:
+    """An office whose calls go through a real forwarder and policy, to a contract that counts them."""
+
+    author: Author
+    office: Office
+    policy: Address
+
+    @classmethod
+    async def deploy(cls, author: Author, first: WorkflowDefinition, release: str | None = None) -> "Service":
+        insurer, admin = author.insurer, author.insurer.world.admin
+        me, avs = str(admin.address), str(insurer.world.avs)
+        await author.anvil.request("anvil_setCode", str(DESK), "0x5f546001015f55")
+        script = await DeploymentScript.for_account(author.anvil, admin)
+        rules = avs, [(avs, OTHER_SET)], 1, 0, DELAY_S, OVERLAP_S, False
+        build = Build("TrustPolicy", release).contract if release else load_contract("TrustPolicy")
+        arguments = author.settings["guard"], me, me, rules, [str(insurer.schedule)], as_arguments(first)
+        policy = script.create("the policy", build.encode_creation_code(*arguments), DEPLOY_GAS)
+        subscription = str(insurer.deliveries), me, "cover", str(policy), ALL_PHASES, bytes(32), 0
+        forwarder = script.deploy("ResultForwarder", subscription, [(str(DESK), SELECTOR)])
+        await script.run()
+        return cls(author, Office(insurer, insurer.accounts.deliveries, forwarder), policy)
+
+    async def call_policy(self, function: str, *arguments: Any) -> None:
+        data = load_contract("TrustPolicy").encode_call(function, *arguments)
+        await self.office.world.send(CallContract(self.policy, data))
+
+    async def release(self, workflow) -> None:
+        """Publish a version, and wait until the policy has retired its predecessor."""
+        await self.call_policy("propose", *as_arguments(workflow.compile()))
+        await self.office.world.advance(DELAY_S + OVERLAP_S + 1)
+        await self.office.publish(workflow)
+
+    async def count_calls(self) -> int:
+        return int.from_bytes(await self.office.chain.word_at(DESK, 0, await self.office.chain.head()))
+
+
+def as_arguments(definition: WorkflowDefinition) -> tuple[object, ...]:
+    phases = [phase_definition_tuple(phase) for phase in definition.phases]
+    return definition.name, phases, [phase_options_tuple(phase.options) for phase in definition.phases], 0
+
+
+@pytest.fixture
+def rules_2():
+    with following(Rules.CHECKED):
+        yield
+
+
+@pytest.mark.parametrize("release", [None, "4362441f", "2766dd98", "dbc3f360"])
+async def test_a_fix_runs_the_rest_after_the_policy_has_retired_the_version_that_paid(
+    newcomer, rules_2, release
+):
+    service = await Service.deploy(newcomer, claims().compile(), release)
+    failed, _ = await break_off(office := service.office, claims())
+    why = json.loads((await newcomer.run("why", f"0x{failed.hex()}")).stdout)
+    assert why["retry"] == f"hourglass workflow retry 0x{failed.hex()}"
+    await service.release(claims(timeout="2m"))
+    ran = await newcomer.run("workflow", "retry", f"0x{failed.hex()}", "--no-wait")
+    assert ran.exit_code == 0, ran.output
+    shown = dict(line.strip().split(": ", 1) for line in ran.stderr.splitlines() if line.startswith("  "))
+    fates = {name: shown[name].split()[0] for name in ("rain", "pay", "reject", "close")}
+    assert fates == {"rain": "kept", "pay": "kept", "reject": "skipped,", "close": "runs"}
+    await office.run(ExecutionId(bytes.fromhex(json.loads(ran.stdout)["execution"][2:])))
+    assert (office.effects, await service.count_calls()) == ({"pay": 1, "close": 1}, 2)
+    assert "has completed" in await newcomer.refusal(failed)
+
+
+@pytest.mark.parametrize("source", ["never proposed", "pending", "retired", "revoked"])
+async def test_the_creators_key_cannot_pass_results_of_an_untrusted_definition_to_a_trusted_one(
+    newcomer, rules_2, source
+):
+    own, trusted = claims(timeout="2m"), claims()
+    service = await Service.deploy(newcomer, (own if source in ("retired", "revoked") else trusted).compile())
+    office, insurer = service.office, newcomer.insurer
+    await office.publish(trusted)
+    connected = insurer.version
+    if source == "retired":
+        await service.release(trusted)
+    await office.world.advance(SETUP_S + 1)
+    # The thief hides the forwarder from operators, and would connect it again after they have signed.
+    forwarder, office.forwarder = office.forwarder, ZERO_ADDRESS
+    for version in {connected, insurer.version}:
+        insurer.version = version
+        for phase in (1, 2, 3):
+            await insurer.set_consumer(phase, ZERO_ADDRESS)
+    failed, event = await break_off(office, own, delivers=False)
+    if source == "revoked":
+        await service.call_policy("propose", *as_arguments(trusted.compile()))
+        await office.world.advance(DELAY_S + 1)
+        await service.call_policy("revoke", definition_hash(own.compile()))
+    elif source == "pending":
+        await service.call_policy("propose", *as_arguments(own.compile()))
+    await office.publish(trusted)
+    assert f"policy {service.policy} has not trusted" in await newcomer.refusal(failed)
+    assert await office.run(await insurer.retry(failed, event)) == {}
+
+    # The same consumer on a destination chain is known only when its report is signed.
+    past = await read_past_execution(office.chain, await office.chain.execution(failed))
+    plan = plan_resume([past], [RetryStart(0, True)], await office.chain.workflow(insurer.version), set())
+    for chains, reason in (
+        ({}, Reason.DELIVERIES_UNKNOWN),
+        ({10: OtherChain(office.chain)}, Reason.START_UNAUTHORIZED),
+    ):
+        assert (await check_destination_policy(plan, 10, forwarder, chains)).reason is reason
+    assert await check_destination_policy(plan, 10, DESK, {10: OtherChain(office.chain)}) is None
+
+
+async def test_a_retry_waits_for_a_pending_call_and_makes_it_again_once_it_has_expired(newcomer, rules_2):
+    workflow = two_steps(EXPIRING | {"calls_expire": "1h"})
+    service = await Service.deploy(newcomer, workflow.compile())
+    failed, _ = await break_off(office := service.office, workflow, "close", "close_wait", delivers=False)
+    assert "not delivered yet" in await newcomer.refusal(failed)
+    await office.world.advance(3_600)
+    await office.run(await newcomer.retry(failed))
+    assert (office.effects, await service.count_calls()) == ({"pay": 1, "close": 1}, 2)
+
+
+async def test_an_aggregators_resume_does_not_call_the_target_again_for_an_awaited_delivery(
+    newcomer, rules_2
+):
+    service = await Service.deploy(newcomer, two_steps().compile())
+    failed, event = await break_off(office := service.office, two_steps())
+    await office.run(await newcomer.insurer.retry(failed, event, AGGREGATOR))
+    assert (office.effects, await service.count_calls()) == ({"pay": 1, "close": 1}, 2)
+
+
+async def test_a_dismissed_event_is_retried_only_after_the_command_that_the_refusal_names(newcomer, rules_2):
+    service = await Service.deploy(newcomer, claims().compile())
+    failed, event = await break_off(office := service.office, claims())
+    await dismiss(office, event)
+    assert json.loads((await newcomer.run("admin", "starters")).stdout) == []
+    (remedy,) = re.findall(r"`hourglass (admin .*?)`", await newcomer.refusal(failed))
+    assert (await newcomer.run(*remedy.split())).exit_code == 0
+    await office.run(await newcomer.retry(failed))
+    assert await service.count_calls() == 2
+
+
+async def test_an_event_that_has_paid_gets_no_advice_to_execute_it_again(newcomer, rules_2):
+    service = await Service.deploy(newcomer, claims().compile())
+    failed, _ = await break_off(service.office, claims())
+    await newcomer.insurer.call("setLimits", replace(LIMITS, runs=0).as_tuple())
+    refusal = await newcomer.refusal(failed)
+    assert ("was replaced" in refusal, "workflow execute" in refusal) == (True, False)

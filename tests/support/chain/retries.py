@@ -58,8 +58,8 @@ class Insurer:
         for phase in delivering:
             await self.set_consumer(phase, CONSUMER)
 
-    async def set_consumer(self, phase: int, consumer: Address) -> None:
-        arguments = self.version, phase, str(consumer), 100_000
+    async def set_consumer(self, phase: int, consumer: Address, gas_limit: int = 100_000) -> None:
+        arguments = self.version, phase, str(consumer), gas_limit
         data = load_contract("Deliveries").encode_call("setConsumer", *arguments)
         await self.world.send(CallContract(self.deliveries, data))
 
