@@ -406,6 +406,10 @@ class Chain(ChainState, Protocol):
         """
         ...
 
+    async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
+        """Return a transaction's calldata, or None if the endpoint does not have the transaction."""
+        ...
+
     async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
         """Return a transaction's receipt, or None if the transaction is not mined."""
         ...

@@ -16,6 +16,7 @@ end, and uses the interval's second call only for a halt or for a key that anoth
 deposit's limits keep out a large move, a halt or the end of a halt, the feed's reserve pays for that update at once.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -23,6 +24,7 @@ from typing import Any
 
 import structlog
 
+from aggregator.extensions.delivery.jobs.past_actions import restore_record
 from aggregator.extensions.delivery.jobs.tracked_feed import (
     MAX_VALUE_AGE_S,
     Decline,
@@ -94,6 +96,8 @@ NODE_LIMIT_REASONS = frozenset(
 )
 """The errors by which this node's own limits keep out a transaction. An urgent or a smaller one may still pass."""
 BALANCE_TTL_S = 300.0
+RESTORE_TIMEOUT_S = 5.0
+"""The longest that reading a forwarder's past actions may delay its first call after a restart."""
 
 log = structlog.get_logger(__name__)
 
@@ -348,9 +352,28 @@ class StreamFeedWork(Work[TrackedFeed]):
             # The guide of 0.8.0 promised an action for each check, so its keepers are only reported.
             is_earlier = await name_earlier_forwarder(self.chain, forwarder, await self.chain.head())
             tracked.record.max_backoff_s = 0 if is_earlier else tracked.value.max_backoff_s
+        if tracked.record.lacks_history:
+            await self._restore_record(tracked, forwarder, found.stored[SINGLE].time)
         chain_time = (await self.chain.head()).timestamp if tracked.record.latest.action else 0
         tracked.record_read(found.stored[SINGLE].time, chain_time, self.now)
         return found
+
+    async def _restore_record(
+        self, tracked: TrackedForwarder, forwarder: Address, acted_in_block: int
+    ) -> None:
+        """Try once to rebuild the record. Without it, a useless call is only repeated a few more times."""
+        record, definition = tracked.record, tracked.value.proof.signed.definition_hash
+        try:
+            async with asyncio.timeout(RESTORE_TIMEOUT_S):
+                if record.max_backoff_s > record.interval_s:
+                    mining_s = self.turns.pace.inclusion_time_s
+                    await restore_record(self.chain, forwarder, record, acted_in_block, definition, mining_s)
+        except (ChainError, TimeoutError) as error:
+            detail = str(error) or f"The reads took more than {RESTORE_TIMEOUT_S:g} s."
+            log.info(
+                "a forwarder's past actions could not be read", detail=detail, **self.log_fields(tracked)
+            )
+        record.lacks_history = False
 
     async def _update_feed(self, tracked: TrackedFeed, feed: Consumer) -> Decline | None:
         """Send the due values at the expense of the daily limit, the reserve or this node, in that order.

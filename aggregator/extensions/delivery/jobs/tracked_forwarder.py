@@ -3,7 +3,7 @@
 Every aggregator sees the ticks and the block of the latest action, so a backup waits as long as the leader. No I/O.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -68,6 +68,8 @@ class CallRecord:
     """True if the latest tick's calls must wait."""
     held_s: int = 0
     """The backoff, from the first tick that had to wait until an idle tick or an action with other calls."""
+    lacks_history: bool = True
+    """True until the record has seen an idle tick, or has been restored from the chain."""
     _acted_in_block: int = 0
     _acted: list[Check] = field(default_factory=list)
     _repeats: int = 0
@@ -78,7 +80,7 @@ class CallRecord:
         """Record the next tick, given the revert data of the previous calls. An idle tick ends the need."""
         if not check.action:
             self.add_miss(error)
-            self.actions, self.held_s, self._acted = 0, 0, []
+            self.actions, self.held_s, self._acted, self.lacks_history = 0, 0, [], False
         elif self.latest.action.block >= self._acted_in_block and all(
             each.work != self.latest.work for each in (check, *self._acted)
         ):
@@ -104,27 +106,44 @@ class CallRecord:
         # Without a pending tick, a relayer has ignored the backoff.
         acted = self._pending or self.latest
         if acted.action and self._acted_in_block <= acted.action.block < block:
-            others = [each for each in self._acted if each.work != acted.work]
-            if others == self._acted:
-                self._repeats = self.held_s = 0
-            self._acted, self._pending = [*others, acted][-MAX_CYCLE:], None
-            self.actions, self._repeats = self.actions + 1, self._repeats + 1
+            self._add_action(acted)
         self._acted_in_block = block
         self._judge_latest()
+
+    def restore(self, latest: Sequence[Check], block: int, actions: int, has_backed_off: bool) -> None:
+        """Adopt a streak of `actions` that ends in `block`, given its latest ticks, unless an idle tick has come."""
+        if not self.lacks_history:
+            return
+        self._acted = []
+        for acted in latest:
+            self._add_action(acted)
+        # The repetitions began before the ticks that were read if these show a backoff, or have only one call.
+        if has_backed_off or self._repeats == len(latest):
+            self._repeats = actions
+        self.actions, self._acted_in_block = actions, block
+        self._judge_latest()
+
+    def wait_s(self, repeats: int) -> int:
+        """Return the seconds between the last of this many equal actions and the next, or 0 without a backoff."""
+        # As for an alarm, the first few repetitions may be the batches of a backlog.
+        if repeats < MAX_BACKLOG_ACTIONS:
+            return 0
+        wait_s = int(backoff_s(repeats - MAX_BACKLOG_ACTIONS + 1, 2 * FIRST_BACKOFF_S, self.max_backoff_s))
+        return wait_s if wait_s > self.interval_s else 0
+
+    def _add_action(self, acted: Check) -> None:
+        others = [each for each in self._acted if each.work != acted.work]
+        if others == self._acted:
+            self._repeats = self.held_s = 0
+        self._acted, self._pending = [*others, acted][-MAX_CYCLE:], None
+        self.actions, self._repeats = self.actions + 1, self._repeats + 1
 
     def _judge_latest(self) -> None:
         latest = self.latest
         is_due = bool(latest.action) and latest.action.block >= self._acted_in_block
-        # As for an alarm, the first few repetitions may be the batches of a backlog.
-        is_stuck = (
-            is_due
-            and self._repeats >= MAX_BACKLOG_ACTIONS
-            and latest.work in (each.work for each in self._acted)
-        )
-        wait_s = int(
-            backoff_s(self._repeats - MAX_BACKLOG_ACTIONS + 1, 2 * FIRST_BACKOFF_S, self.max_backoff_s)
-        )
-        self.is_held = is_stuck and self.interval_s < wait_s and latest.time < self._acted[-1].time + wait_s
+        wait_s = self.wait_s(self._repeats)
+        is_stuck = is_due and wait_s > 0 and latest.work in (each.work for each in self._acted)
+        self.is_held = is_stuck and latest.time < self._acted[-1].time + wait_s
         if self.is_held:
             self.held_s = wait_s
         elif is_due:

@@ -104,7 +104,12 @@ async def read_action_logs(
 
 async def read_action(chain: "EvmChain", log: ChainLog) -> Action | None:
     """Return the action whose hash an event has, or None if a contract built the proof, so that no calldata has it."""
-    data, start = await chain.calldata_of(log.tx_hash) or b"", WORD_BYTES - 1
+    return find_action(await chain.calldata_of(log.tx_hash) or b"", log)
+
+
+def find_action(data: bytes, log: ChainLog) -> Action | None:
+    """Return the action in a transaction's calldata whose hash an event has, or None."""
+    start = WORD_BYTES - 1
     # A value begins with the forwarder's address, and follows its length.
     while (start := data.find(log.emitter, start + 1)) >= 0:
         length = min(int.from_bytes(data[start - WORD_BYTES : start]), MAX_ACTION_BYTES)

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from support.chain.backends import open_memory_chain
@@ -34,6 +35,7 @@ from hourglass.extensions.delivery.contracts.reimbursement import (
     ReimbursedFeedUpdate,
     Reimbursements,
 )
+from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import MAIN_SET_ID
 from hourglass.testing.fakes.chain import forwarder_rules
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -63,7 +65,7 @@ def now() -> float:
 
 
 def definition_of(version: int) -> bytes:
-    return version.to_bytes(32)
+    return b"\xde" * 31 + bytes([version])
 
 
 @dataclass(repr=False)
@@ -85,7 +87,7 @@ class Scene:
 
     def add_aggregator(self, address, is_allowlisted: bool) -> None:
         async def consumer_of(workflow: bytes, _phase: int) -> Consumer:
-            return Consumer(self.forwarder_of(int.from_bytes(workflow)), self.gas_limit)
+            return Consumer(self.forwarder_of(workflow[-1]), self.gas_limit)
 
         chain = DistantChain(self.ledger, epoch=self.epoch, latency_s=0.05)
         sender = TransactionSender(
@@ -546,13 +548,37 @@ def test_a_useless_call_backs_off_on_both_aggregators_and_across_executions() ->
     assert scene.final_reports == UP_TO_DATE
 
 
-def test_a_restart_repeats_the_first_actions_once_but_does_not_end_the_report() -> None:
+@pytest.mark.parametrize("restart_at", [240, 480, 600, 900, 1_320], ids=lambda at: f"after {at} s")
+def test_a_restart_of_all_aggregators_repeats_no_useless_call_and_keeps_the_report(restart_at: int) -> None:
     async def story(scene: Scene) -> None:
-        await tick_at_a_deaf_target(scene, 60, 600)
-        scene.works[1].feeds.clear()
-        for at in range(600, 2_100, 60):
-            await scene.tick(at)
-            assert attempts_of(scene)["backoff_s"]
-        assert attempts_of(scene, 1)["backoff_s"]
+        await tick_at_a_deaf_target(scene, 60, restart_at)
+        await asyncio.sleep(50)
+        for work in scene.works:
+            work.feeds.clear()
+        await tick_at_a_deaf_target(scene, restart_at, 1_500)
+        assert [attempts_of(scene, each)["backoff_s"] for each in (0, 1)] == [960, 960]
+        assert [attempts_of(scene, each)["actions"] for each in (0, 1)] == [10, 10]
+        assert [attempts_of(scene, each)["missed_needs"] for each in (0, 1)] == [0, 0]
 
-    assert len(play([], story).sent) <= 8 + 9
+    assert play([], story).sent == [(at + BLOCK_S, LEADER) for at in (*range(60, 480, 60), 540, 780, 1_260)]
+
+
+def test_a_new_version_does_not_inherit_the_backoff() -> None:
+    async def story(scene: Scene) -> None:
+        await tick_at_a_deaf_target(scene, 60, 840)
+        scene.change_forwarder(definitions=frozenset({definition_of(1), definition_of(2)}))
+        await tick_at_a_deaf_target(scene, 840, 900, version=2, execution=LED_BY_BACKUP)
+
+    assert play([], story).sent[-2:] == [(780 + BLOCK_S, LEADER), (840 + BLOCK_S, BACKUP)]
+
+
+def test_an_endpoint_without_the_past_logs_does_not_stop_the_calls() -> None:
+    async def story(scene: Scene) -> None:
+        await tick_at_a_deaf_target(scene, 60, 660)
+        scene.works[0].feeds.clear()
+        refusal = ChainError(Reason.CHAIN_UNREACHABLE)
+        with patch.object(DistantChain, "logs_matching", side_effect=refusal):
+            await tick_at_a_deaf_target(scene, 660, 720)
+            await asyncio.sleep(10)
+
+    assert play([], story).sent[-1] == (660 + BLOCK_S, LEADER)
