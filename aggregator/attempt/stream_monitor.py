@@ -233,8 +233,10 @@ class StreamMonitor:
     def _record_value(self, decision: Decision, keys: KeyList | None, now: float) -> None:
         previous, self._tick = self._tick, decision.slot.tick
         self._signers, self._value_at = decision.signers, now
-        for known in self._operators.values():
-            known.unsigned += 1
+        # After a restart, the bus replays values whose attestations this node cannot have received.
+        if self.schedule.due_time(self._tick) >= self.session.chain_time - (now - self.opened_at):
+            for known in self._operators.values():
+                known.unsigned += 1
         if keys is not None:
             self._record_keys(keys, previous, now)
 

@@ -27,6 +27,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS, PhasePlan
 from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.streams.alarms import decode_found
 from messages.types import PhaseRequest
 
 
@@ -129,6 +130,9 @@ class AttemptContext:
         phase = self.phase
         if self.slot.kind is ContractKind.TASK:
             return False
+        if any(_is_alarm(result) for _, result in self.dependency_results):
+            # Every attempt is dated by the alarm, and only the next execution can raise another.
+            return False
         if self.started.attempt < phase.options.effective_max_attempts:
             return True
         is_recovered = decode_event_payload(self.payload) and (returns_calls(phase) or not phase.dependencies)
@@ -171,3 +175,10 @@ class AttemptContext:
             round=None if self.speculative_round == FIRST_SPECULATIVE_ROUND else self.speculative_round,
             outdated=outdated,
         )
+
+
+def _is_alarm(result: bytes | None) -> bool:
+    try:
+        return bool(result and decode_found(result).time)
+    except ValueError:
+        return False

@@ -29,6 +29,8 @@ from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 from hourglass.workflow.identifiers import BlockNumber
 
 MIN_WAIT_S, MAX_WAIT_S = 0.001, 60.0
+MAX_STARTS_PER_PASS = 128
+"""The items that start together. The first ones of a burst would otherwise make no progress until all have started."""
 DEFAULT_RETRY_S = 1.0
 """Default retry delay for a work item that is still pending after it was processed."""
 
@@ -164,7 +166,8 @@ class Work(ABC, Generic[D]):
                 ready.setdefault((self.is_unsponsored(item), self.fairness_group(item)), deque()).append(item)
             else:
                 next_at = min(next_at, at)
-        return self._allocate_concurrency(ready, in_flight), next_at
+        chosen = self._allocate_concurrency(ready, in_flight)
+        return chosen, now if len(chosen) == MAX_STARTS_PER_PASS else next_at
 
     def _allocate_concurrency(self, ready: dict[Any, deque[D]], in_flight: Counter[Hashable]) -> list[D]:
         """Choose which ready items to start now.
@@ -178,7 +181,7 @@ class Work(ABC, Generic[D]):
             for number, queue_key in enumerate(ready)
         ]
         heapify(order)
-        while order:
+        while order and len(chosen) < MAX_STARTS_PER_PASS:
             is_unsponsored, _, number, queue_key = heappop(order)
             capacity = free - self.reserved_for_sponsored if is_unsponsored else free
             item = ready[queue_key][0]

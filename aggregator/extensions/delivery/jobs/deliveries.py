@@ -23,6 +23,7 @@ from aggregator.extensions.delivery.jobs.pending_results import (
     PendingDelivery,
     ResultKey,
     WorkflowPhase,
+    keep_owed,
     queue_owed,
 )
 from aggregator.leader_rotation import (
@@ -574,6 +575,8 @@ class DeliveryWork(Work[PendingDelivery]):
             progress.record_rejection(self.now, refusal.error, is_paid)
             if delivery.is_owed and not (progress.paid_failures or is_unsponsored):
                 queue_owed(progress, self._failing_owed(delivery), self.now)
+            elif delivery.is_owed and not is_unsponsored:
+                keep_owed(progress, self.now)
         else:
             is_declined = refusal.outcome is RefusalOutcome.DECLINED
             progress.mark_terminal(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)

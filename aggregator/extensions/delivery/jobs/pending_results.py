@@ -39,6 +39,7 @@ WorkflowInitiator = tuple[WorkflowId, Address]
 WorkflowPhase = tuple[WorkflowId, PhaseIndex]
 UNSTATED_LIFETIME_S = 600
 """The time for which calls without terms are retried at a steady pace: their default lifetime after a timer."""
+OWED_REVERT_BACKOFF = 4
 OWED_POLL_BACKOFFS = 4
 """The time between two retries of a phase's owed calls, in initial backoffs: a minute by default."""
 
@@ -561,6 +562,18 @@ def retry_policy_for(result: bytes, usual: RetryPolicy) -> RetryPolicy:
     lifetime_s = UNSTATED_LIFETIME_S if terms is None else min(terms.lifetime_s, MAX_LIFETIME_S)
     steady = int(lifetime_s // usual.initial_backoff_s)
     return replace(usual, steady_attempts=steady, max_attempts=usual.max_attempts + steady)
+
+
+def keep_owed(progress: RetryState, now: float) -> None:
+    """Delay owed calls that keep reverting on-chain, instead of giving them up.
+
+    They can still act, so an alert that they were given up would invite a second payment. Each revert costs this node
+    gas, so the delay grows fast: a month has five further tries.
+    """
+    if progress.state is WorkState.GIVEN_UP:
+        excess = progress.paid_failures - progress.policy.max_paid_attempts
+        progress.state = WorkState.FAILING
+        progress.next_try = now + progress.policy.max_backoff_s * OWED_REVERT_BACKOFF**excess
 
 
 def queue_owed(progress: RetryState, others: Iterable[RetryState], now: float) -> None:

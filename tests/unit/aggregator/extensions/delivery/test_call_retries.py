@@ -7,7 +7,12 @@ from types import SimpleNamespace
 import pytest
 
 from aggregator.extensions.delivery.jobs.decisions import Decisions
-from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery, queue_owed, retry_policy_for
+from aggregator.extensions.delivery.jobs.pending_results import (
+    PendingDelivery,
+    keep_owed,
+    queue_owed,
+    retry_policy_for,
+)
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, RetryState, WorkState, delivery_retry_policy
 from hourglass import Call
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
@@ -43,6 +48,15 @@ def test_a_result_is_retried_for_about_a_day_whatever_the_first_delay(redeliver_
 def test_calls_without_terms_are_still_retried_for_a_day_and_owed_calls_for_ever():
     assert 86_400 <= retry_times(CALLS, 10**7)[-1] < 10**5
     assert retry_times(CallTerms(OWED).encode() + CALLS, 10**7)[-1] >= 10**7
+
+
+def test_owed_calls_that_revert_on_chain_are_never_given_up_and_cost_eight_tries_a_month():
+    progress = RetryState(0, retry_policy_for(CallTerms(OWED).encode() + CALLS, DELIVERY_RETRY_POLICY))
+    while (now := progress.next_try) < 30 * 86_400:
+        progress.record_rejection(now, "reverted", is_paid=True)
+        keep_owed(progress, now)
+        assert progress.state is WorkState.FAILING
+    assert progress.paid_failures == 8
 
 
 def test_other_results_keep_their_policy():

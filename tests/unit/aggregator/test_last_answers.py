@@ -1,0 +1,131 @@
+"""The cause that a session states for a missed deadline. The stakes are 40, 25, 15, 12 and 8 %."""
+
+from dataclasses import replace
+
+import pytest
+from support import samples
+from unit.aggregator.test_session import attest, decided, observe, session
+
+from aggregator.attempt.events import RefusalReceived, SubmissionFailed, TimerFired
+from hourglass.reasons import Reason
+from hourglass.workflow.execution.miss_causes import MissCause
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phases import PhaseType
+from messages.types import Refusal
+
+END = float(samples.TIMEOUT_S)
+
+
+def refuse(made, numbers, reason, now=0.0):
+    for number in numbers:
+        operator = samples.OPERATORS[number] if isinstance(number, int) else number
+        refusal = Refusal(samples.OBSERVATION_SLOT, samples.SET, operator, reason.code, "")
+        made.receive(RefusalReceived(refusal), now)
+
+
+def keep_asking(made, until):
+    for now in range(0, int(until), 15):
+        made.receive(TimerFired(0.0), float(now))
+
+
+def test_silence_is_an_outage():
+    assert session().find_miss_cause(END) is MissCause.OUTAGE
+
+
+@pytest.mark.parametrize(
+    ("reason", "cause"),
+    [
+        (Reason.PERMANENT_ERROR, MissCause.PERMANENT),
+        (Reason.HANDLER_FAILED, MissCause.FAILURE),
+        (Reason.HANDLER_TIMED_OUT, MissCause.FAILURE),
+        (Reason.START_UNAUTHORIZED, MissCause.FAILURE),
+        (Reason.BELOW_WATERMARK, MissCause.OUTAGE),
+        (Reason.CHAIN_UNREACHABLE, MissCause.OUTAGE),
+        (Reason.RATE_LIMITED, MissCause.OUTAGE),
+        (Reason.RELEASE_DELAYED, MissCause.OUTAGE),
+        (Reason.HTTP_UNREACHABLE, MissCause.OUTAGE),
+        (Reason.PHASE_NOT_OPEN, MissCause.OUTAGE),
+    ],
+)
+def test_refusals_that_rule_out_a_quorum_decide_the_cause(reason, cause):
+    made = session()
+    refuse(made, [0], reason)
+    assert made.find_miss_cause(END) is cause
+
+
+@pytest.mark.parametrize("reason", [Reason.PERMANENT_ERROR, Reason.HANDLER_FAILED])
+def test_a_minority_cannot_spend_an_execution_while_the_others_are_silent(reason):
+    made = session()
+    refuse(made, [1, 4, Address(b"\x99" * 20)], reason)
+    assert made.find_miss_cause(END) is MissCause.OUTAGE
+
+
+def test_a_failure_stands_when_its_operator_is_working_again_or_late():
+    made = session()
+    for reason in (Reason.HANDLER_FAILED, Reason.STILL_WORKING, Reason.BUSY, Reason.DEADLINE_PASSED):
+        refuse(made, [0], reason)
+    assert made.find_miss_cause(END) is MissCause.FAILURE
+
+
+def test_a_signature_replaces_its_operators_failure():
+    made = session()
+    refuse(made, [0], Reason.HANDLER_FAILED)
+    attest(made, 0)
+    assert made.find_miss_cause(END) is MissCause.OUTAGE
+
+
+@pytest.mark.parametrize(("dissenters", "cause"), [((2, 3), MissCause.OUTAGE), ((1, 3), MissCause.FAILURE)])
+def test_disagreement_is_a_failure_only_if_the_silent_could_not_have_settled_it(dissenters, cause):
+    made = session()
+    attest(made, 0)
+    for number in dissenters:
+        attest(made, number, b"other")
+    assert made.find_miss_cause(END) is cause
+
+
+def test_a_resent_observation_does_not_hide_a_value_outside_the_tolerance():
+    made = session(PhaseType.COORDINATION)
+    observe(made, 0, 5)
+    refuse(made, [0], Reason.OUTSIDE_TOLERANCE)
+    observe(made, 0, 5)
+    assert made.find_miss_cause(END) is MissCause.FAILURE
+
+
+@pytest.mark.parametrize(
+    ("answered_at", "cause"), [(END - 20, MissCause.UNMET), (END - 200, MissCause.OUTAGE)]
+)
+def test_a_condition_is_unmet_only_if_operators_watched_it_until_the_deadline(answered_at, cause):
+    made = session()
+    refuse(made, range(5), Reason.CONDITION_UNMET, answered_at)
+    keep_asking(made, END)
+    assert made.find_miss_cause(END) is cause
+
+
+@pytest.mark.parametrize(("began_at", "cause"), [(10.0, MissCause.FAILURE), (END - 30, MissCause.OUTAGE)])
+def test_a_handler_is_too_slow_only_if_it_had_half_the_attempt(began_at, cause):
+    made = session()
+    for now in (began_at, END - 5):
+        refuse(made, range(5), Reason.STILL_WORKING, now)
+    assert made.find_miss_cause(END) is cause
+
+
+@pytest.mark.parametrize(
+    ("reason", "cause"),
+    [
+        (Reason.BALANCE_SPENT, MissCause.OUTAGE),
+        (Reason.FEE_CAPPED, MissCause.OUTAGE),
+        (Reason.CALL_EXPIRED, MissCause.OUTAGE),
+        (Reason.TOO_MUCH_GAS, MissCause.FAILURE),
+    ],
+)
+def test_a_certificate_that_was_not_mined_is_an_outage_unless_none_could_be(reason, cause):
+    made = session()
+    decided(made)
+    made.receive(SubmissionFailed(reason, ""), 1.0)
+    assert made.find_miss_cause(END) is cause
+
+
+def test_a_trigger_that_never_came_is_no_outage():
+    made = session(opened=False)
+    waiting = type(made)(replace(made.terms, started=replace(samples.STARTED, waiting=True)))
+    assert waiting.find_miss_cause(END) is MissCause.UNMET

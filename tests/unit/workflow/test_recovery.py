@@ -1,0 +1,196 @@
+"""What an event needs after its executions, and for how long a timeout may be withheld."""
+
+from dataclasses import replace
+from itertools import count
+
+import pytest
+from support import samples
+
+from hourglass.reasons import Reason
+from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
+from hourglass.workflow.definition import FailurePolicy, PhaseOptions, WorkflowDefinition
+from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.holding import longest_hold_s
+from hourglass.workflow.execution.miss_causes import MissCause, find_stated_cause
+from hourglass.workflow.execution.recovery import EventFacts, EventRun, Step, find_need
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
+from hourglass.workflow.starting_event import (
+    PHASE_COMPLETED_TOPIC,
+    RETRY_INDEX,
+    StartingEvent,
+    encode_event_payload,
+)
+
+DAY, MONTH, TIME = 86_400, 30 * 86_400, 1_000
+OUTAGE, FAILURE, PERMANENT, UNMET = MissCause.OUTAGE, MissCause.FAILURE, MissCause.PERMANENT, MissCause.UNMET
+EVENT = StartingEvent(samples.MACHINE, b"\x07" * 32, 0, (b"\x01" * 32,), b"")
+PAYLOAD, RETRY = encode_event_payload(EVENT), encode_event_payload(replace(EVENT, index=RETRY_INDEX))
+CONTINUE = PhaseOptions(on_failure=FailurePolicy.CONTINUE)
+SKIPPED = "skipped"
+
+
+def chain_of(*marks, options=None):
+    """Return a workflow whose phases follow each other, with these marks."""
+    phases = (
+        samples.phase(
+            name=f"p{index}",
+            metadata=mark,
+            dependencies=(index - 1,) if index else (),
+            options=(options or {}).get(index, PhaseOptions()),
+        )
+        for index, mark in enumerate(marks)
+    )
+    return WorkflowDefinition("service", tuple(phases))
+
+
+OWING, GUARD, UNMARKED = chain_of(b"", OWED_MARKER), chain_of(b"", CALLS_MARKER), chain_of(b"", b"")
+
+
+def run(definition, *ends, status=None, at=TIME, payload=PAYLOAD, **fields):
+    """Return an execution whose phases ended in turn with a result, a cause, SKIPPED, or (SKIPPED, cause)."""
+    phases, causes, has_failed = {}, {}, False
+    for index, end in enumerate(ends):
+        if isinstance(end, MissCause):
+            goes_on = definition.phases[index].options.on_failure is FailurePolicy.CONTINUE
+            phases[index], causes[index] = PhaseState(PhaseStatus.TIMED_OUT, given_up=goes_on), end
+            has_failed |= not goes_on
+        elif isinstance(end, bytes):
+            result = PhaseCompleted(samples.EXECUTION, index, 1, 0, end, 1, 1, samples.MACHINE)
+            phases[index] = PhaseState(PhaseStatus.COMPLETED, completed=result)
+        else:
+            phases[index] = PhaseState(PhaseStatus.SKIPPED)
+            causes |= {} if end == SKIPPED else {index: end[1]}
+    status = status or (ExecutionStatus.FAILED if has_failed else ExecutionStatus.COMPLETED)
+    state = ExecutionState(samples.EXECUTION, bytes(32), samples.MACHINE, payload, status, phases)
+    return EventRun(state, definition, at, causes, **fields)
+
+
+def need(*runs, now=TIME + 10, life_s=MONTH, **fields):
+    return find_need(EventFacts(TIME, EVENT.topics, life_s, runs, **fields), now)
+
+
+@pytest.mark.parametrize(
+    ("runs", "step"),
+    [
+        ((), Step.START),
+        ((run(OWING, status=ExecutionStatus.RUNNING),), Step.WAIT),
+        ((run(OWING, b"rain", b"calls"),), Step.NOTHING),
+        ((run(OWING, b"rain", SKIPPED),), Step.NOTHING),
+        ((run(OWING, b"rain", (SKIPPED, UNMET)),), Step.NOTHING),
+        ((run(OWING, b"rain", (SKIPPED, OUTAGE)),), Step.RESUME),
+        ((run(OWING, OUTAGE),), Step.RESTART),
+        ((run(OWING, FAILURE),), Step.RESTART),
+        ((run(OWING, b"rain", OUTAGE),), Step.RESUME),
+        ((run(OWING, b"rain", FAILURE),), Step.RESUME),
+        ((run(OWING, PERMANENT),), Step.LOST),
+        ((run(OWING, b"rain", UNMET),), Step.LOST),
+        ((run(UNMARKED, b"rain", OUTAGE),), Step.LOST),
+        ((run(OWING, b"rain", status=ExecutionStatus.CANCELLED),), Step.DISMISSED),
+        ((run(OWING, PERMANENT), run(OWING, OUTAGE)), Step.RESTART),
+        ((run(OWING, b"rain", OUTAGE), run(OWING, b"rain", b"calls", payload=RETRY)), Step.NOTHING),
+    ],
+)
+def test_the_next_step_follows_from_the_latest_execution(runs, step):
+    assert need(*runs).step is step
+
+
+def test_three_failures_lose_an_event_however_many_outages_lie_between():
+    failed, outages = run(OWING, FAILURE), [run(OWING, OUTAGE)] * 10
+    assert [need(*[failed] * number).not_before - TIME for number in (1, 2)] == [60, 600]
+    assert need(failed, *outages, failed, *outages).step is Step.RESTART
+    assert need(failed, *outages, failed, *outages, failed).step is Step.LOST
+
+
+@pytest.mark.parametrize(("life_s", "most"), [(DAY, 11), (MONTH, 40)])
+def test_endless_outages_cost_a_bounded_number_of_executions(life_s, most):
+    runs = [run(OWING, OUTAGE)]
+    while (found := need(*runs, life_s=life_s)).not_before <= found.not_after:
+        runs.append(run(OWING, OUTAGE, at=found.not_before))
+    assert len(runs) == most
+
+
+def test_aggregators_resume_an_event_eight_times():
+    partial = run(OWING, b"rain", OUTAGE)
+    assert next(number for number in count(1) if need(*[partial] * number).step is Step.LOST) == 9
+
+
+def test_an_event_is_lost_only_after_the_last_second_in_which_anyone_could_start_it():
+    assert need(now=TIME + DAY, life_s=DAY).step is Step.START
+    lost = need(now=TIME + DAY + 1, life_s=DAY)
+    assert (lost.step, lost.reason) == (Step.LOST, Reason.EVENT_TOO_OLD)
+
+
+def test_an_execution_that_has_acted_is_finished_within_a_month_although_it_owes_nothing():
+    freezer, later = chain_of(CALLS_MARKER, CALLS_MARKER), TIME + 20 * DAY
+    assert need(run(freezer, b"freeze", OUTAGE), now=later, life_s=DAY).step is Step.RESUME
+    assert need(run(freezer, b"", OUTAGE), now=later, life_s=DAY).step is Step.LOST
+
+
+@pytest.mark.parametrize("runs", [(), (run(OWING, OUTAGE),), (run(OWING, PERMANENT),)])
+def test_a_dismissal_ends_recovery_and_loss_alike(runs):
+    assert need(*runs, is_dismissed=True).step is Step.DISMISSED
+
+
+def test_a_failure_after_the_last_effect_loses_nothing():
+    assert need(run(UNMARKED, b"vote", OUTAGE, consumers={0})).step is Step.NOTHING
+    assert need(run(UNMARKED, b"tally", OUTAGE, consumers={1})).step is Step.LOST
+
+
+def test_a_phase_that_was_given_up_matters_only_if_an_effect_was_skipped_for_it():
+    optional = chain_of(b"", b"", OWED_MARKER, options={1: CONTINUE})
+    assert need(run(optional, b"rain", OUTAGE, b"calls")).step is Step.NOTHING
+    assert need(run(optional, b"rain", OUTAGE, SKIPPED)).step is Step.RESUME
+
+
+@pytest.mark.parametrize(
+    "before", [run(OWING, PERMANENT), run(OWING, b"rain", b"calls"), run(OWING, b"rain", OUTAGE)]
+)
+@pytest.mark.parametrize("status", [None, ExecutionStatus.RUNNING])
+def test_a_strangers_retry_changes_nothing(before, status):
+    strangers = run(OWING, FAILURE, status=status, payload=RETRY, is_sponsored=False)
+    assert need(before, strangers) == need(before)
+
+
+def test_strangers_and_early_executions_spend_none_of_the_failures():
+    strangers, early = (
+        run(OWING, PERMANENT, is_sponsored=False),
+        run(OWING, (SKIPPED, UNMET), SKIPPED, at=TIME - 1),
+    )
+    assert need(*[strangers] * 5).step is need(early).step is Step.RESTART
+
+
+@pytest.mark.parametrize("cause", MissCause)
+def test_a_cause_counts_only_directly_after_the_arguments(cause):
+    assert find_stated_cause(bytes(68) + cause.value) is cause
+    assert find_stated_cause(bytes(36) + cause.value.ljust(32)) is None
+    assert find_stated_cause(bytes(100) + cause.value) is None
+
+
+def hold_s(definition, index=0, attempt=1, payload=PAYLOAD):
+    started = replace(samples.STARTED, phase_index=index, attempt=attempt)
+    return longest_hold_s(definition, started, payload, has_results=index > 0)
+
+
+def test_a_timeout_is_withheld_for_as_long_as_its_work_lives():
+    assert hold_s(OWING) == hold_s(OWING, 1) == hold_s(OWING, payload=b"timer") == MONTH
+    assert hold_s(GUARD) == hold_s(UNMARKED) == DAY
+    assert hold_s(GUARD, payload=b"timer") == 0
+
+
+def test_no_hold_lets_a_later_attempt_act_on_stale_results():
+    guard = chain_of(b"", CALLS_MARKER, options={1: PhaseOptions(max_attempts=3)})
+    assert [hold_s(guard, 1, attempt) for attempt in (1, 2, 3)] == [0, 0, DAY]
+    assert hold_s(UNMARKED, 1) == 0
+
+
+def test_no_hold_delays_another_operator_set_or_extends_a_policys_limit():
+    primary = samples.phase(
+        metadata=OWED_MARKER, options=PhaseOptions(on_failure=FailurePolicy.FALLBACK, fallback_phase=1)
+    )
+    for number, expected in ((primary.operator_set_id, MONTH), (primary.operator_set_id + 1, 0)):
+        assert (
+            hold_s(WorkflowDefinition("service", (primary, samples.phase(operator_set_id=number))))
+            == expected
+        )
+    guarded = replace(EVENT, topics=(PHASE_COMPLETED_TOPIC, *[b"\x01" * 32] * 7))
+    assert hold_s(OWING, payload=encode_event_payload(guarded)) == 0
