@@ -159,6 +159,7 @@ nav:
           - reference/handlers.md
           - reference/http-and-secrets.md
           - reference/schedules.md
+          - reference/recovery.md
           - reference/monitors.md
           - reference/forwarders.md
       - Projects and releases:
