@@ -283,7 +283,7 @@ async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -
 async def _delivers_only_calls(chain: EvmChain, story: Story) -> bool:
     """Return True if every result for a consumer is calls for a forwarder, which a retry keeps. Raises ChainError."""
     delivering = {index: states for index, states in (story.deliveries or {}).items() if states}
-    results = (story.execution.phase(index).completed for index in delivering)
+    results = (story.execution.phase(PhaseIndex(index)).completed for index in delivering)
     if any(each and each.result and not holds_calls(each.result) for each in results):
         return False
     local = {state.consumer for states in delivering.values() for state in states if state.chain_id is None}

@@ -34,7 +34,7 @@ from hourglass.records.typed_results import decode_result
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.streams.actions import CALL, CALLS, holds_calls
+from hourglass.workflow.streams.actions import holds_calls
 from hourglass.workflow.streams.series import sends_calls
 
 POLL_INTERVAL_S = 0.2
@@ -87,8 +87,9 @@ class EventMessages:
             case Delivered():
                 raw = self._results.pop((event.execution_id, event.phase_index), None)
                 phase = workflow.phases[event.phase_index]
-                if raw == b"" and phase.value_type in (CALL, CALLS):
-                    message = f"{workflow.name}: `{phase.name}` has no call for {self._contract_name(event.consumer)}"
+                if raw == b"":  # A forwarder makes no call for it, as for a phase that a retry keeps.
+                    consumer = self._contract_name(event.consumer)
+                    message = f"{workflow.name}: {consumer} has received an empty result of `{phase.name}`"
                     return f"[green]✓[/green] {escape(message)}"
                 text = "its result" if raw is None else decode_result(raw, phase, names=self.names).text
                 value = text if raw and holds_calls(raw) else truncate(text, MAX_RESULT_CHARS)
