@@ -124,6 +124,8 @@ class StartBudget:
         is_held = self._is_held[start.occurrence] = not await self._fits(start)
         if is_held:
             start.progress.next_try = loop_time() + self._hold_s
+            # An earlier rejection would otherwise be reported as a failed transaction.
+            start.progress.error = ""
         return is_held
 
     @property
