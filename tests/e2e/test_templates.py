@@ -18,7 +18,7 @@ pytestmark = pytest.mark.network
 EFFECTS = {
     "price-oracle": ("Contracts now read from the feed",),
     "keeper": ("Forwarder has acted on `upkeep`: Target.performUpkeep(", "The keeper has closed 2 auctions"),
-    "security-monitor": ("Guard has acted on `pause`", "next try fails: the vault is paused"),
+    "security-monitor": ("Guard has acted on `pause`: Vault.pause()", "next try fails: the vault is paused"),
     "governance": ("Governor has acted on `execute`: 1", "Carol has her 1,000 coins"),
     "yield": ("Treasury has acted on `move`", "coins are in Steady now"),
     "fraud-desk": ("Freezer has acted on `freeze`", "The customer's account is not frozen"),

@@ -19,3 +19,9 @@ def write_guarded_upkeep_project(folder: Path) -> None:
     """Create the keeper from before `watch`: a stream with `until`, and a `GuardedUpkeep` with named arguments."""
     write_earlier_project(folder, "keeper")
     shutil.copyfile(Path(__file__).with_name("guarded_upkeep.yaml"), folder / "hourglass.yaml")
+
+
+def write_fixed_call_monitor_project(folder: Path) -> None:
+    """Create the security monitor of release 0.9.0, whose consumer is a `GuardedFixedCall` with named arguments."""
+    write_earlier_project(folder, "security-monitor")
+    shutil.copyfile(Path(__file__).with_name("fixed_call_monitor.yaml"), folder / "hourglass.yaml")

@@ -195,7 +195,9 @@ async def test_validate_agrees_with_deployment_for_one_edit(author: Author, temp
 
 async def test_any_payload_without_starters_is_rejected_before_anything_is_sent(author: Author) -> None:
     file = author.create("open", "security-monitor")
-    file.write_text(file.read_text().replace("_age: 1h", "_age: 1h, payload_hash: $any_payload"))
+    file.write_text(
+        file.read_text().replace("    calls:", "    subscription: {payload_hash: $any_payload}\n    calls:")
+    )
     has_failed, messages = await author.deploy("--dry-run")
     assert (has_failed, "lists no starters" in messages) == (True, True), messages
     assert read_addresses(author.folder, LOCAL_CHAIN) == {}

@@ -21,14 +21,14 @@ from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.stream_feed import prices_in
 from hourglass.project.contract_addresses import placeholder_address
 from hourglass.testing.fakes.chain.at_cost.state import RESULT_GAS, START_GAS
-from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
+from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderTerms, MemoryConsumer
 from hourglass.testing.fakes.chain.delivery_rules import DeliveriesReverted
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.schedules.terms import occurrences_per_day
 from hourglass.workflow.starting_event import decode_event_payload
-from hourglass.workflow.streams.actions import decode_action
+from hourglass.workflow.streams.actions import decode_action, decode_calls
 from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 from life import oracle
 from life.author import ACCOUNT
@@ -328,6 +328,19 @@ class Monitor(Watcher):
 
     template, action, within_s, busy_day = ("security-monitor",), "a pause", 3 * MINUTE, 3
     is_flapping = False
+
+    def deploy(self):
+        _, subscription, _ = self.project.contracts["Guard"]
+        self.call_life_s = self.code.pause.settings.calls_expire_s
+        terms = ForwarderTerms(True, subscription[-1])
+        self.chain.ledger.code[self.consumer] = MemoryConsumer(self._call_target, forwarder=terms)
+
+    def _call_target(self, result, _before):
+        if self.target.rejects(self.describe(result.result)):
+            raise ConsumerReverted(PAUSED)
+
+    def describe(self, result):
+        return self.action if decode_calls(result) == [self.code.vault.pause()] else "another call"
 
     @property
     def next_demand_at(self):

@@ -11,7 +11,11 @@ from unittest.mock import patch
 
 import pytest
 import yaml
-from earlier_templates import write_earlier_project, write_guarded_upkeep_project
+from earlier_templates import (
+    write_earlier_project,
+    write_fixed_call_monitor_project,
+    write_guarded_upkeep_project,
+)
 from support.guides.pages import blocks, uncomment_funding
 
 from hourglass.certificate.digests import definition_hash
@@ -97,6 +101,8 @@ def test_a_template_deploys_the_same_contracts_as_its_earlier_positional_file(
         template == "keeper"
     ):  # The template has a forwarder now, so its last form with a consumer is compared.
         write_guarded_upkeep_project(new := tmp_path / "new" / "my-service")
+    elif template == "security-monitor":
+        write_fixed_call_monitor_project(new := tmp_path / "new" / "my-service")
     else:
         write_project(new := tmp_path / "new" / "my-service", template)
     write_earlier_project(earlier := tmp_path / "earlier" / "my-service", template)

@@ -3,11 +3,9 @@ policies:
   Policy: {delay: 2d} # the time in which the guardian can veto a new version
 
 contracts:
-  Guard: # makes one fixed call; the vault's owner must authorize it
-    contract: GuardedFixedCall
-    subscription: {max_result_age: 1h}
-    target: $Vault
-    data: selector(pause())
+  Guard: # a forwarder; the vault's owner must authorize it
+    calls: # it can make no other call
+      - $Vault.pause()
 
 # Mocks for local networks. For a real network, add the real addresses to addresses.json.
 stand_ins:

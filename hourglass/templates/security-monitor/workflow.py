@@ -1,11 +1,12 @@
 """A circuit breaker: operators monitor a vault continuously and pause it when funds are missing."""
 
-from hourglass import Context, Workflow, contract_address, found
+from hourglass import Call, Context, Workflow, contract, contract_address, found
 
 VAULT = contract_address("Vault")
 GUARD = contract_address("Guard")  # its only permission is to pause the vault
 TOLERATED = 10**16  # the shortfall in wei that raises no alarm, to allow for rounding errors
 
+vault = contract(VAULT, abi="function pause();")
 guard = Workflow("service-name", operator_set=1, threshold="66.67%")
 
 
@@ -21,13 +22,13 @@ async def is_short(ctx: Context) -> bool:
 
 
 # An operator that has just restarted may sign only the next attempt, so attempts are short and many.
-@guard.conditional(when=found(is_short), deliver_to=GUARD, timeout="3m", attempts=16)
-async def pause(ctx: Context) -> bool:
-    """Return True, which makes the Guard contract pause the vault.
+@guard.conditional(when=found(is_short), deliver_to=GUARD, timeout="3m", attempts=16, calls_expire="10m")
+async def pause(ctx: Context) -> Call:
+    """Return the call that pauses the vault. It expires ten minutes after the alarm.
 
     The vault is not read again, because a thief could return the funds just for that second check.
     """
-    return True
+    return vault.pause()
 
 
 guard.every("1m")  # start the next execution once the previous one has ended

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from earlier_templates import write_earlier_project
+from earlier_templates import write_earlier_project, write_fixed_call_monitor_project
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
@@ -212,7 +212,7 @@ def test_a_bundles_error_is_a_warning_if_operators_may_run_local_files(folder: P
 
 
 def test_a_name_that_only_a_local_chain_defines_gets_a_warning_unless_it_is_a_mock(folder: Path) -> None:
-    write_project(folder, "security-monitor")
+    write_fixed_call_monitor_project(folder)
     write_addresses(folder, LOCAL_CHAIN, {"Old": ADDRESS, "Vault": ADDRESS})
     assert "local_address" not in validate(folder)[1]
     edit(folder / "hourglass.yaml", "target: $Vault", "target: $Old")
@@ -271,7 +271,7 @@ def test_another_workflows_missing_address_is_one_warning_and_hides_no_error(fol
 
 
 def test_any_payload_needs_starters_unless_the_policy_may_have_got_some(folder: Path) -> None:
-    write_project(folder, "security-monitor")
+    write_fixed_call_monitor_project(folder)
     edit(folder / "hourglass.yaml", "max_result_age: 1h", "max_result_age: 1h, payload_hash: $any_payload")
     write_addresses(folder, LOCAL_CHAIN, {"Policy": ADDRESS})
     code, texts = validate(folder)

@@ -3,7 +3,7 @@
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
 
-from workflow import GUARD, VAULT, guard, is_short, pause
+from workflow import GUARD, VAULT, guard, is_short, pause, vault
 
 ETHER = 10**18
 
@@ -11,16 +11,16 @@ ETHER = 10**18
 async def is_paused(owed: int, balance: int) -> bool:
     """Return True if the guard pauses a vault with these liabilities and this balance, in ether."""
     calls: list[DeliveredResult] = []
-    vault = {
+    views = {
         "owed()(uint256)": owed * ETHER,
         "balance": balance * ETHER,
         "paused()(bool)": lambda: bool(calls),
     }
-    async with memory_network(guard, consumers={GUARD: calls.append}, chain={VAULT: vault}) as network:
+    async with memory_network(guard, consumers={GUARD: calls.append}, chain={VAULT: views}) as network:
         execution = await network.execute()
         if await network.streamed(execution, is_short):
             await network.delivered(execution, pause)
-    return [call.value for call in calls] == [True]
+    return [call.value for call in calls] == [vault.pause()]
 
 
 async def test_a_vault_that_is_being_emptied_is_paused() -> None:
