@@ -3,8 +3,8 @@
     PYTHONPATH=tests python -m soak [STEP ...]
 
 The run continues after a failed step, and ends with a table of each step's duration and result. No step repeats a test
-of `.ci/run` unchanged. To run longer, set SEEDS (simulations), LIVES (for each template), INPUTS (for each decoder) and
-SECONDS_TO_RUN (each run of real processes).
+of `.ci/run` unchanged. To run longer, set SEEDS (simulations), LIVES (for each template), OUTAGES (cases of the sweep),
+INPUTS (for each decoder) and SECONDS_TO_RUN (each run of real processes).
 """
 
 import os
@@ -46,6 +46,7 @@ STEPS: dict[str, tuple[str, ...]] = {
     "kubelet": (PYTHON, "-m", "kubelet", "-v"),
     "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
     "lives": (PYTHON, "-m", "life", "--seeds", os.environ.get("LIVES", "1")),
+    "outages": (PYTHON, "-m", "outages", "--seed", "1", "--cases", os.environ.get("OUTAGES", "500")),
     # A tick of every second makes this stream six times as costly as the template's other one.
     "markets": (PYTHON, "-m", "life", "markets", "--days", "20"),
     "fuzzing": (PYTHON, "-m", "fuzzing", "--seconds", "5", "--inputs", INPUTS),

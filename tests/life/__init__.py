@@ -8,6 +8,7 @@ Five production agents and two aggregators run on the simulator's virtual time, 
     oracle.py     the verdict on work and alerts         world.py    the clock, which `quiet.py` lets skip
     call_events.py   needs inside faults                 tours.py    short lives with each of these events
     target.py     the contract that is called            responders.py   timers, responses and payouts
+    claims.py     the manual's example of a branch       event_faults.py   bursts, private sending, lost events
     bill.py, pay.py   who paid, and who was paid         status.py, money.py   whether `status` was true
 
 Times are seconds since the launch. docs/tested.md says what a life leaves out.

@@ -18,11 +18,12 @@ from pathlib import Path
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.operations.project.templates import templates
 from life.events import run_life
+from life.launch import CLAIMS
 from life.old_faults import OLD_FAULTS
-from life.responders import RESPONDERS
 from life.services import SERVICES as TEMPLATE_SERVICES
+from life.world import OTHER_SERVICES
 
-SERVICES = TEMPLATE_SERVICES | RESPONDERS
+SERVICES = TEMPLATE_SERVICES | OTHER_SERVICES
 TRACES = Path(__file__).parents[2] / "build" / "lives"
 COLUMNS = (
     "lives",
@@ -82,7 +83,7 @@ def run(template, seed, options):
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m life", description=__doc__.splitlines()[0])
     parser.add_argument(
-        "templates", nargs="*", help=f"any of {', '.join(SERVICES)}; by default the templates"
+        "templates", nargs="*", help=f"any of {', '.join(SERVICES)}; by default the templates and {CLAIMS}"
     )
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1, help="the number of lives of each template")
@@ -94,7 +95,10 @@ def main() -> int:
     if unknown := set(options.templates) - SERVICES.keys():
         parser.error(f"there is no template {min(unknown)}; choose from {', '.join(SERVICES)}")
     TRACES.mkdir(parents=True, exist_ok=True)
-    totals, has_faults = {template: Counter() for template in options.templates or templates()}, False
+    totals, has_faults = (
+        {template: Counter() for template in options.templates or (*templates(), CLAIMS)},
+        False,
+    )
     with ProcessPoolExecutor(options.jobs) as pool:
         seeds = range(options.seed, options.seed + options.seeds)
         lives = [pool.submit(run, template, seed, options) for seed in seeds for template in totals]

@@ -71,5 +71,5 @@ class Alerts:
         for alert in (alert for group in watch.groups for alert in group.alerts.values()):
             if alert.is_firing and alert.last_true_at == watch._metrics.now:
                 name = alert.labels["alertname"].removeprefix("Hourglass")
-                reason = alert.annotations.get("reason", "").partition(":")[0]
+                reason = alert.annotations.get("reason", alert.labels.get("reason", "")).partition(":")[0]
                 self.firings.append(Firing(now(), machine.name, f"{name} {reason}".strip()))

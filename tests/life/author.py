@@ -4,6 +4,8 @@ import asyncio
 from dataclasses import replace
 from hashlib import sha256
 
+from outages import actions
+
 from aggregator.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.calls import CallContract, RegisterWorkflow
@@ -119,6 +121,13 @@ class Author:
     def set_starter(self, is_trusted):
         self._call("Deliveries", DELIVERIES, "setStarter", self.schedule, is_trusted)
 
+    def retry(self, event):
+        """Send what `hourglass workflow retry` sends for a lost entry of the account."""
+        actions.retry(self.world, self.chain.state.executions[event.executions[-1]])
+
+    def dismiss(self, event):
+        actions.dismiss(self.world, event)
+
     def set_gas_deposit(self, wei):
         self._has_withdrawn = True
         self.chain.set_models({GAS_DEPOSITS: replace(self.chain.state.models[GAS_DEPOSITS], balance=wei)})
@@ -157,6 +166,8 @@ class Author:
         if base_fee >= SPIKE_WEI and account.balance < 3 * self._timed_starts_per_day * lock // 2:
             yield oracle.DEPOSIT_LOW
         is_short = account.balance < lock or account.budget_left(today) < start_gas * (base_fee + 3 * GWEI)
+        # The whole budget must also cover the locks of all running executions.
+        is_short |= bool(account.running) and account.running + lock > account.budget
         if self.world.neighbour and self.world.neighbour.noisy_day == today:
             is_short = account.balance < lock
             yield oracle.NEIGHBOUR_NOISY

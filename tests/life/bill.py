@@ -13,6 +13,7 @@ from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.devtools.simulator.oracle.vault_books import read_entries
 from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER
 from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.streams.series import interval_of
 from life import oracle
 from life.author import ACCOUNT, TERMS
@@ -42,11 +43,12 @@ def overlap_s(periods, start, end):
 
 def is_wasted(transaction, receipt):
     """Return True if a transaction reverted, or only cancelled its nonce."""
-    return (
-        not receipt.succeeded
-        or bool(receipt.reverted)
-        or getattr(transaction.call, "to", None) == transaction.sender
-    )
+    return not receipt.succeeded or bool(receipt.reverted) or is_cancellation(transaction)
+
+
+def is_cancellation(transaction):
+    """A private mempool takes no transaction to its own sender."""
+    return getattr(transaction.call, "to", None) in (transaction.sender, ZERO_ADDRESS)
 
 
 def use_allowance(counts, time):
@@ -219,10 +221,20 @@ class Books:
         # A backup's turn has begun when a condition comes true or an alarm is certified, so both may send that result.
         late_results = len(state.executions) * (len(world.service.project.workflow.phases) > 1)
         rivals = Counter((slot, slot + world.service.within_s) for slot in world.slots_with_rival_starts)
+        # A backup cannot see a private transaction. It may repeat each once, and must then free that nonce.
+        useful_at = [self.chain.time_of(each[0]) for each in self.sent if not is_wasted(*each[1:])]
+        repeats = Counter(
+            {
+                (start, end): sum(start <= time <= end for time in useful_at)
+                for start, end in world.private_spans
+            }
+        )
         # Deliveries come first, because only the spans can excuse them. The order adds no allowance.
         wasted = [each for each in self.sent if is_wasted(*each[1:])]
         for block, sent, _ in sorted(wasted, key=lambda each: type(each[1].call).__name__ != "DeliverResult"):
             time, kind = self.chain.time_of(block), type(sent.call).__name__
+            if is_cancellation(sent) and use_allowance(repeats, time):
+                continue
             if (kind == "DeliverResult" and use_allowance(rivals, time)) or use_allowance(spare, time):
                 continue
             if getattr(sent.call, "to", None) == sent.sender and gaps and gaps[0] < time:

@@ -7,7 +7,10 @@ from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
 from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
 from life import call_events as calls
+from life import event_faults
 from life.chain import now
+from life.claims import Claims
+from life.expired_events import ExpiredEvents
 from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, OPERATORS, STAKE, WEEK
 from life.oracle import GAS_UNPAID, NOTICE_S
 from life.responders import DepegGuard, Guard, Payer, Responder, Timer
@@ -292,8 +295,19 @@ FURTHER_EVENTS = {
         calls.alarm_is_false,
         calls.withdrawals_go_on_until_the_pause,
         calls.api_fails_during_a_depeg,
+        event_faults.false_alarms_come_at_a_high_gas_price,
     ),
-    Payer: (calls.one_payout_is_stuck, calls.money_ends_before_the_delivery),
+    (Guard, Payer): (event_faults.burst_is_sent_privately,),
+    Payer: (
+        calls.one_payout_is_stuck,
+        calls.money_ends_before_the_delivery,
+        event_faults.needs_come_at_a_high_gas_price,
+    ),
+    Claims: (
+        event_faults.quorum_reboots_between_two_phases,
+        event_faults.author_retries_a_lost_claim,
+        event_faults.author_dismisses_a_lost_claim,
+    ),
     Timer: (calls.schedule_is_paused, calls.money_runs_low),
 }
 """The events that concern only some services."""
@@ -345,6 +359,7 @@ def run_life(template, seed, days, mean_gap_s=None, trace=None, operators=OPERAT
 
     async def script(world):
         if not has_own_tables:
+            world.expired_events = ExpiredEvents(world)
             world.spawn(transport_tables(world, Random(random.random()), table_age_s))
         await run_events(world, random, mean_gap_s)
 

@@ -37,6 +37,29 @@ STALENESS_S = whole_seconds(re.search(r"max_staleness_s: (\w+)", STALENESS)[1])
 """The life of EigenLayer's tables."""
 UNTIL_KEEPER = "until-keeper"
 """The keeper template from before `watch`, as existing projects have it."""
+CLAIMS = "claims"
+"""The first example of the manual's page on conditions."""
+CLAIMS_PAGE = Path(__file__).parents[2] / "docs/developers/conditions.md"
+CLAIMS_SETTINGS = """
+rules: 2
+policies:
+  Policy: {delay: 2d}
+contracts:
+  Forwarder:
+    calls:
+      - $Cover.pay(uint256,uint256)
+      - $Cover.reject(uint256)
+funding: {deposit: 5 ether, per_day: 2 ether}
+"""
+CLAIMS_EDITS = {
+    "import Call, Context,": "import Call, Context, PermanentError,",
+    'ctx.http.get("https://weather.example/rain")\n': (
+        'ctx.http.get(f"https://weather.example/rain?claim={ctx.event.args(cover.ClaimOpened).id}")\n'
+        "    if response.status_code == 404:\n"
+        '        raise PermanentError("the claim has no weather station")\n'
+    ),
+}
+"""The example asks for today's rain. In a life, each claim has its own, or lacks a station."""
 
 
 @dataclass(frozen=True)
@@ -50,6 +73,16 @@ class Project:
     funding: FundingConfig
 
 
+def write_claims_project(folder: Path) -> None:
+    code = re.search(r"```python\n(.*?)```", CLAIMS_PAGE.read_text("utf-8"), re.DOTALL)[1]
+    for old, new in CLAIMS_EDITS.items():
+        assert old in code, f"the example no longer has {old!r}"
+        code = code.replace(old, new)
+    folder.mkdir()
+    (folder / "workflow.py").write_text(code)
+    (folder / PROJECT).write_text(CLAIMS_SETTINGS)
+
+
 @cache
 def load_template(name: str, file: str = "workflow.py", edit: tuple = ()) -> Project:
     """Load a template with its `funding`, and with its declared feed connected. `edit` replaces a text."""
@@ -57,6 +90,8 @@ def load_template(name: str, file: str = "workflow.py", edit: tuple = ()) -> Pro
         folder = copy = Path(parent, NAME_PLACEHOLDER)
         if name == UNTIL_KEEPER:
             write_guarded_upkeep_project(copy)
+        elif name == CLAIMS:
+            write_claims_project(copy)
         else:
             write_project(copy, name)
             folder = copy if edit else TEMPLATES / name

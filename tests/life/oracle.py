@@ -11,7 +11,7 @@
 9. Aggregators refresh the AVS's own table within minutes of a cause (`tables.py`).
 
 One loss is a stated limit with EigenLayer's tables, and is counted as "expired": an event that a missed table delays
-for more than a day.
+for more than a day, unless its workflow owes calls. `status` must show it until the author dismisses it.
 """
 
 import re
@@ -25,7 +25,7 @@ RESUME_S = 5 * MINUTE
 NOTICE_S = 15 * MINUTE
 """The time within which an alert must name an obstacle that holds up work."""
 FOREWARNING_S = 12 * HOUR
-EVENT_LIFE_S = DAY - 30 * MINUTE
+EVENT_LIFE_S, OWED_EVENT_LIFE_S = DAY - 30 * MINUTE, 30 * DAY - 30 * MINUTE
 LINGER_FACTOR = 3
 """An alert may outlast its cause by RESUME_S and this many stated times, because it looks back over several ticks."""
 
@@ -50,6 +50,8 @@ class Cause:
     """True if `status` must then say "unhealthy", and not only name a risk."""
     is_in_target: bool = False
     """True if nodes keep working, and notice its end only by retrying."""
+    is_one_event: bool = False
+    """True if it concerns only events that are lost already, so that it excuses no other work."""
     linger_s: int = 0
     """The time for which its alerts look back."""
 
@@ -164,6 +166,24 @@ HANDLER_FAILS = Cause(
     ABSENCE,
     is_obstacle=True,
     codes="quorum_not_reached handler_failed",
+)
+HANDLER_GAVE_UP = Cause(
+    "a handler has given an event up",
+    None,
+    "EventAbandoned|PhaseAtRisk",
+    is_obstacle=True,
+    codes="permanent_error",
+    shown_within_s=4 * MINUTE,
+    is_unhealthy=True,
+    is_in_target=True,
+    is_one_event=True,
+)
+EVENT_EXPIRED = replace(
+    HANDLER_GAVE_UP,
+    name="a missed table has cost an event",
+    symptoms="EventAbandoned",
+    codes="event_too_old",
+    shown_within_s=inf,
 )
 STARTER_UNTRUSTED = Cause(
     "the author does not trust the schedule", None, is_obstacle=True, codes="start_unauthorized"
@@ -292,6 +312,8 @@ class Work:
     """The obstacles during which the wait before the next call doubles, up to an hour."""
     is_hidden: bool = False
     """True if no chain or report shows `status` that the work is due."""
+    is_owed: bool = False
+    """True if the manual promises that its event lives for 30 days."""
     has_passed: bool = False
     """True if the need ended at `done_at` without the service's action."""
 
@@ -325,7 +347,8 @@ def deadline_of(work: Work, within_s: int, periods) -> float:
     within_s = work.within_s or within_s
     deadline = work.due_at + within_s
     for period in periods:
-        if period.cause.is_obstacle and period.cause not in work.despite and period.start <= deadline:
+        is_excuse = period.cause.is_obstacle and not period.cause.is_one_event
+        if is_excuse and period.cause not in work.despite and period.start <= deadline:
             wait_s = period.backoff_s if period.cause in work.backed_off_by else 0
             deadline = max(deadline, period.end + RESUME_S + within_s + work.retry_s + wait_s)
     return deadline
@@ -336,7 +359,7 @@ def has_expired(work: Work, periods) -> bool:
     return any(
         period.cause is TABLE_TOO_OLD
         and period.start < work.due_at + NOTICE_S
-        and period.end > work.event_at + EVENT_LIFE_S
+        and period.end > work.event_at + (OWED_EVENT_LIFE_S if work.is_owed else EVENT_LIFE_S)
         for period in periods
     )
 

@@ -9,6 +9,7 @@ from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderTerms, MemoryConsumer
 from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.rules import Rules, pin_rules
 from hourglass.workflow.streams.actions import decode_calls
 from life import oracle
 from life.chain import now
@@ -22,9 +23,12 @@ pool = contract(
     abi="event Withdrawn(uint256 indexed amount); function isAtRisk() view returns (bool); function pause(); "
     "function pay(uint256 amount);",
 )
-timer, guard, payer = (
-    Workflow(name, operator_set=1, threshold="66.67%") for name in ("timer", "guard", "payer")
-)
+timer, guard = (Workflow(name, operator_set=1, threshold="66.67%") for name in ("timer", "guard"))
+pin_rules(
+    Rules.CHECKED
+)  # Only these rules mark its calls as owed. The others stay as earlier projects have them.
+payer = Workflow("payer", operator_set=1, threshold="66.67%")
+pin_rules(None)
 timer.every(TIMER_S)
 guard.on_event(pool, pool.Withdrawn)
 payer.on_event(pool, pool.Withdrawn)
@@ -194,7 +198,7 @@ class DepegGuard(Guard):
 class Payer(Responder):
     """Every event is owed one payout, and most have the same amount as another."""
 
-    workflow, terms, busy_day = payer, ForwarderTerms(False, 0), 8
+    workflow, terms, busy_day, owes_calls = payer, ForwarderTerms(False, 0), 8, True
 
     def demand(self, random, amount=None):
         amount = amount or random.choice((1, 2))

@@ -60,7 +60,7 @@ class Service:
     backed_off_by = ()
     next_demand_at = checked_after_s = 0
     """The time from which `demand` makes new work, and the time from then until just before its check."""
-    has_paid_feed = has_empty_results = False
+    has_paid_feed = has_empty_results = owes_calls = False
     forwarder = target = None
     serve_http = None
 
@@ -106,6 +106,9 @@ class Service:
     def causes(self):
         return ()
 
+    def judge(self, verdict, end):
+        """Add the faults that only this service can find."""
+
     def most_starts(self, seconds):
         """Return the executions that the service's triggers and needs call for, without any fault."""
         timed = sum(map(occurrences_per_day, self.project.workflow.schedules))
@@ -115,7 +118,10 @@ class Service:
         return nullcontext()
 
     def add_work(self, what, due_at, event_at=inf):
-        self.works.append(Work(what, due_at, event_at=event_at, backed_off_by=self.backed_off_by))
+        work = Work(
+            what, due_at, event_at=event_at, backed_off_by=self.backed_off_by, is_owed=self.owes_calls
+        )
+        self.works.append(work)
         self.world.wake_at(due_at)
 
     def finish(self, work, time):
@@ -175,10 +181,13 @@ class ConsumerService(Service, ABC):
 
     def __init__(self, world):
         super().__init__(world)
-        (consumer,) = self.project.workflow.compile().consumers.values()
-        self.consumer, self._seen = consumer.account, 0
+        self.consumer, self._seen = self.find_consumer(), 0
         self.target = Target(self)
         self.deploy()
+
+    def find_consumer(self):
+        (account,) = {each.account for each in self.project.workflow.compile().consumers.values()}
+        return account
 
     def deploy(self):
         ((_, subscription, *_),) = self.project.contracts.values()

@@ -4,12 +4,12 @@ from random import Random
 
 import pytest
 
-from life import call_events, events
+from life import call_events, event_faults, events
 from life.episodes import EPISODES
 from life.test_ordinary_events import count_on_time, run
 from life.tours import TOURS, run_episode, run_tour
 
-TOURS_IN_CI = ("keeper", "guard", "depeg-guard", "price-oracle")
+TOURS_IN_CI = ("keeper", "guard", "depeg-guard", "price-oracle", "claims")
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -42,7 +42,8 @@ def test_a_tour_in_seeded_order_finds_no_fault(template):
 def test_the_tours_have_every_event_around_a_call():
     drawn = {event for kinds in events.FURTHER_EVENTS.values() for event in kinds}
     toured = {event for tour in TOURS.values() for event in tour.events}
-    assert {event for event in drawn if event.__module__ == call_events.__name__} <= toured
+    modules = call_events.__name__, event_faults.__name__
+    assert {event for event in drawn if event.__module__ in modules} <= toured
 
 
 def test_equal_events_of_two_transactions_in_one_block_are_both_paid():

@@ -4,10 +4,10 @@ from random import Random
 from typing import NamedTuple
 
 from life import call_events as calls
-from life import events
+from life import event_faults, events
 from life.chain import now
 from life.episodes import EPISODES
-from life.launch import DAY, HOUR, MINUTE, UNTIL_KEEPER
+from life.launch import CLAIMS, DAY, HOUR, MINUTE, UNTIL_KEEPER
 from life.world import LAUNCHED_S, run_world
 
 MAX_DAYS = 90
@@ -85,8 +85,22 @@ TOURS = {
             calls.api_fails_during_a_depeg,
             calls.operators_are_down_when_work_is_due,
             *[calls.serve] * 3,  # In one of these, both aggregators submit the pause.
+            event_faults.false_alarms_come_at_a_high_gas_price,
+            event_faults.burst_is_sent_privately,
         ),
         shows=("held up",),
+    ),
+    CLAIMS: Tour(
+        (
+            calls.needs_come_in_a_burst,
+            event_faults.quorum_reboots_between_two_phases,
+            event_faults.author_retries_a_lost_claim,
+            event_faults.author_dismisses_a_lost_claim,
+            calls.target_is_paused_for_hours,
+            event_faults.needs_come_at_a_high_gas_price,
+            event_faults.burst_is_sent_privately,
+        ),
+        shows=("held up", "audits"),
     ),
     "timer": Tour(
         (

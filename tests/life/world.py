@@ -19,9 +19,11 @@ from life import bill, oracle, pay, quiet
 from life.alerts import Alerts
 from life.author import ACCOUNT, SPIKE_WEI, Author
 from life.chain import Chain, now
+from life.claims import Claims
 from life.launch import (
     AGGREGATORS,
     BLOCK_S,
+    CLAIMS,
     HOUR,
     MINUTE,
     OPERATOR_SET,
@@ -34,6 +36,7 @@ from life.services import HALT, SERVICES
 from life.status import Status
 from life.tables import OwnTables, TransportedTables
 
+OTHER_SERVICES = RESPONDERS | {CLAIMS: Claims}
 LAUNCHED_S = 4 * MINUTE
 """The time by which every service has begun its work."""
 
@@ -55,12 +58,14 @@ class World:
             MemoryHub(),
         )
         self.alerts = Alerts(self.chain.epoch)
-        self.service = (SERVICES | RESPONDERS)[template](self)
+        self.service = (SERVICES | OTHER_SERVICES)[template](self)
         self.author, self.published, self.neighbour = Author(self, self.service), {}, None
         self.rotated_at = []
         """The times at which all aggregators changed their accounts, and so lost their fee records."""
         self.races = []
         """The times at which an event has undone a transaction's simulation, so that the transaction may revert."""
+        self.private_spans = []
+        """The start and the end of each time in which aggregators sent through a private mempool."""
         self.slots_with_rival_starts = set()
         """The slots in which several executions started for one need. Each excuses one reverted delivery."""
         self.operators = [Operator(self, number) for number in range(operators)]
@@ -70,6 +75,8 @@ class World:
         self.tables = (OwnTables if has_own_tables else TransportedTables)(self, longest_s)
         self._firing, self._stated, self.is_table_withheld = set(), [], False
         self.status = Status(self)
+        self.expired_events = None
+        """Set if the author dismisses the events that a missed table has cost."""
 
     # ── For events ──
 
@@ -222,7 +229,10 @@ class World:
             elif not (is_present or was_absent):
                 periods.append((now() - BLOCK_S, inf))
         of_target = () if self.service.target is None else self.service.target.causes()
-        causes = dict.fromkeys((*self._causes(), *self.service.causes(), *self.author.causes(), *of_target))
+        of_events = () if self.expired_events is None else self.expired_events.causes()
+        causes = dict.fromkeys(
+            (*self._causes(), *self.service.causes(), *self.author.causes(), *of_target, *of_events)
+        )
         for cause in [cause for cause in self.current if cause not in causes]:
             self.current.pop(cause).end = self.changed_at = now()
             self.log(f"over: {cause.name}")
@@ -260,6 +270,9 @@ class World:
         )
         for time, what in self.neighbour.unwanted if self.neighbour else ():
             verdict.add_fault("unwanted", time, what)
+        service.judge(verdict, end)
+        if self.expired_events is not None:
+            self.expired_events.judge(verdict, end)
         books = bill.Books(self)
         books.judge(verdict, end)
         pay.judge(self, books, verdict)
