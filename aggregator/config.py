@@ -23,9 +23,9 @@ class PaceConfig(StrictModel):
     resubmit_s: float = Field(default=3.0, gt=0)
     redeliver_s: float = Field(default=15.0, gt=0)
 
-    def to_timing_config(self) -> TimingConfig:
+    def to_timing_config(self, sends_privately: bool = False) -> TimingConfig:
         """Convert these settings to the `TimingConfig` object that sessions use."""
-        return TimingConfig(**self.model_dump())
+        return TimingConfig(**self.model_dump(), sends_privately=sends_privately)
 
 
 class TasksConfig(StrictModel):

@@ -149,6 +149,8 @@ class TimingConfig:
     """Delay before a failed delivery to a consumer contract is retried. It doubles with each failure, up to an hour."""
     block_s: float = 0.0
     """The measured number of seconds per block, or 0 before the first measurement."""
+    sends_privately: bool = False
+    """True with a private mempool, in which a backup cannot find the leader's pending result."""
     load: OperatorLoad = field(default_factory=OperatorLoad)
     """The measured operator load. Requests are repeated less often while operators are busy."""
 
