@@ -41,9 +41,9 @@ def fault(*lengths, **options):
 
 
 async def last(world, seconds):
-    """Let a fault last. During every second long one, the aggregators are upgraded shortly before its end."""
+    """Let a fault last. During most long ones, the aggregators are upgraded shortly before its end."""
     await world.sleep(seconds)
-    if seconds > HOUR and world.random.random() < 0.5:
+    if seconds > HOUR and world.random.random() < 0.75:
         world.log("the aggregators restart")
         await reboot_in_turn(world, [each for each in world.aggregators if each.task is not None])
 

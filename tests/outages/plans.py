@@ -112,7 +112,17 @@ def draw_plan(seed: int) -> Plan:
 def _try_plan(random, seed):
     steps = _draw_steps(random, seed)
     is_usable = len(steps) <= MOST_STEPS and all(step.kind in KINDS for step in steps) and _can_deliver(steps)
-    return _draw_scenarios(steps, random) if is_usable else None
+    plan = _draw_scenarios(steps, random) if is_usable else None
+    # Without a wait, most executions are over within two blocks, and so few faults meet them.
+    return plan if plan is None or seed % 3 == 0 or _owes_a_call_after_a_wait(plan) else None
+
+
+def _owes_a_call_after_a_wait(plan):
+    interpreter = plan.interpreter
+    before = interpreter.in_order(plan.owed & plan.calls_in(plan.scenario))
+    return any(
+        isinstance(leaf, Wait | Delivered) for name in before for leaf in tests_of(interpreter.steps[name])
+    )
 
 
 def _draw_steps(random, seed):

@@ -92,6 +92,10 @@ class OutageWorld(worlds.World):
     def judge(self, end):
         return self
 
+    async def _evaluate_alerts(self, machines):
+        """Leave out the agents' alerts, which say nothing about events and would take a fifth of the time."""
+        await super()._evaluate_alerts([each for each in machines if each in self.aggregators])
+
     @property
     def executions(self):
         """All executions, oldest first."""

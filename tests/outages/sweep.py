@@ -85,7 +85,10 @@ def sample_case(seed, place) -> Case:
     turn, position = divmod(place, len(pairs))
     fault, length = Random(f"faults {seed} {turn}").sample(pairs, len(pairs))[position]
     workflow = WORKFLOWS_PER_SEED * seed + place // CASES_PER_WORKFLOW
-    return Case(workflow, fault, length, Random(f"step {seed} {place}").randrange(len(find_steps(workflow))))
+    # A fault after the last call has little left to harm.
+    weights = [*(4 for _ in find_steps(workflow)[1:]), 1]
+    (step,) = Random(f"step {seed} {place}").choices(range(len(weights)), weights)
+    return Case(workflow, fault, length, step)
 
 
 def list_all_cases(workflow, faults):
