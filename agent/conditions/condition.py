@@ -35,6 +35,7 @@ from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.errors import ChainError, DefinitionError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition, is_open_ended_wait
 from hourglass.workflow.conditions.trigger_conditions import (
     UINT256_MAX,
     AllOf,
@@ -60,6 +61,7 @@ from hourglass.workflow.conditions.trigger_rules import (
     condition_holds,
     evaluate_from_results,
 )
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, Digest, PhaseIndex
 from hourglass.workflow.limits import MAX_STORED_RESULT_BYTES
@@ -124,13 +126,13 @@ class ViewCalls:
                     return AllOf(parts) if isinstance(node, AllOf) != negated else AnyOf(parts)
                 case CallReturnsTrue():
                     is_met = self.returned[node] != negated
-                    return BlockThreshold(await self._unchanged_since(node, earliest)) if is_met else NEVER
+                    return BlockThreshold(await self.unchanged_since(node, earliest)) if is_met else NEVER
                 case _:
                     return Not(node) if negated else node
 
         return await resolve(self.condition, False)
 
-    async def _unchanged_since(self, call: CallReturnsTrue, earliest: BlockNumber) -> int:
+    async def unchanged_since(self, call: CallReturnsTrue, earliest: BlockNumber) -> int:
         """Return the block in which the call's outcome last changed, assuming that it changed at most once.
 
         The search goes backward in doubling steps, so that a recent change needs only recent state. If the endpoint has
@@ -173,7 +175,9 @@ class ConditionMet:
     held_since: ReadBlock | None = None
     """The block at which the handler reads the chain. None means the block in which the attempt started."""
     dated_at: ChainTime | None = field(default=None, compare=False)
-    """Set if the chain dates the condition: a time before which it was false, also in any orphaned block."""
+    """Set if the chain dates the result: a time before which no other was signed, also in any orphaned block."""
+    result: bytes | None = None
+    """Set if the end of a wait is itself the phase's result, so that no handler runs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,19 +211,15 @@ async def evaluate_condition(
     start = attempt_start_read_point(chain, view, identity.confirmations)
     from_start = replace(code, read_point=start)
     try:
-        condition = decode(phase.trigger_condition, phase.dependencies)
+        condition = _decode_untimed_condition(phase)
         if is_dynamic(condition):
             load_condition = partial(handlers.compute_condition, from_start)
             computed = await searched.load_condition(code.request.slot, start.at.block, load_condition)
             condition = with_computed(condition, computed)
     except DefinitionError as error:
         return Rejection(error.reason, error.detail)
-    if (rejection := _check_alarms(condition, code.request)) is not None:
+    if (rejection := check_can_evaluate(condition, code.request, identity)) is not None:
         return rejection
-    if identity.deliveries is None and any(
-        delivery.chain_id is None for delivery in awaited_deliveries(condition)
-    ):
-        return Rejection(Reason.DELIVERIES_UNKNOWN, f"{describe_condition(condition)}.")
     watched = await handlers.watch(replace(code, read_point=latest_read_point(chain, view)))
     # Search only confirmed blocks: a signature cannot be revoked if a reorg removes the event.
     confirmed = BlockNumber(view.block - identity.confirmations)
@@ -235,15 +235,14 @@ async def evaluate_condition(
         # miss an earlier call that is still unconfirmed, and read another block than the others.
         facts = replace(facts, timestamp=calls.block.timestamp, block_number=calls.block.number)
         inputs = replace(inputs, condition=await calls.resolved(calls.block.number), facts=facts)
-    description = describe_condition(condition)
-    waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
+    waiting_text = describe_wait(condition)
 
     dated_at = None
     if (parts := dated_parts(phase)) and not code.snapshot.is_speculative:
         dated_at = await earliest_satisfied_time(parts, logs, view, chain, identity.confirmations)
 
     async def unmet(detail: str) -> Rejection:
-        await _require_recent_view(chain, view.as_of)
+        await require_recent_view(chain, view.as_of)
         not_before = earliest_condition_time(condition)
         return Rejection(Reason.CONDITION_UNMET, detail, not_before=not_before, dated_at=dated_at)
 
@@ -265,7 +264,31 @@ async def evaluate_condition(
     return await unmet(f"{waiting_text}. {_describe_value(condition, value)}".rstrip())
 
 
-async def _require_recent_view(chain: Chain, as_of: ChainTime) -> None:
+def _decode_untimed_condition(phase: PhaseDefinition) -> Condition:
+    """Return the phase's condition, without a wait that has a window. Raises TriggerError."""
+    if is_open_ended_wait(phase):
+        return decode_whole_condition(phase)
+    return decode(phase.trigger_condition, phase.dependencies)
+
+
+def describe_wait(condition: Condition) -> str:
+    """Return the start of a refusal's detail, without a final period."""
+    description = describe_condition(condition)
+    return f"The phase waits until {description[:1].lower()}{description[1:]}"
+
+
+def check_can_evaluate(condition: Condition, request: PhaseRequest, identity: Identity) -> Rejection | None:
+    """Reject a condition on a malformed alarm, or on a delivery that this agent cannot see."""
+    if (rejection := _check_alarms(condition, request)) is not None:
+        return rejection
+    if identity.deliveries is None and any(
+        delivery.chain_id is None for delivery in awaited_deliveries(condition)
+    ):
+        return Rejection(Reason.DELIVERIES_UNKNOWN, f"{describe_condition(condition)}.")
+    return None
+
+
+async def require_recent_view(chain: Chain, as_of: ChainTime) -> None:
     """Raise ChainError(CHAIN_UNREACHABLE) if the endpoint has stopped syncing, so that the condition would never hold.
 
     Aggregators expect an operator that reports an unmet condition or a lagging endpoint to sign later.
@@ -313,7 +336,7 @@ async def reconstruct_condition_met(
     """
     view, phase = code.snapshot.view, code.snapshot.phase
     from_start = replace(code, read_point=attempt_start_read_point(chain, view, 0))
-    condition = decode(phase.trigger_condition, phase.dependencies)
+    condition = _decode_untimed_condition(phase)
     if is_dynamic(condition):
         condition = with_computed(condition, await handlers.compute_condition(from_start))
     events = EventSearch(from_start, chain, handlers, identity.deliveries, SearchCache(AlwaysDelivered()))
@@ -321,7 +344,7 @@ async def reconstruct_condition_met(
     if calls := await ViewCalls.read(chain, condition, view.block, code.request.dependency_results):
         condition = await calls.resolved(view.started_block)
     held_since = await earliest_satisfied_block(condition, logs, view, chain)
-    first = _earliest_log({event: logs[event] for event in chain_events(condition) if event in logs})
+    first = earliest_log({event: logs[event] for event in chain_events(condition) if event in logs})
     if first is not None and first.block <= view.started_block and sees_earlier_events(phase):
         # `held_since` is never before the attempt, so it does not show whether a time came before this event.
         inputs = _ConditionInputs(
@@ -334,7 +357,8 @@ async def reconstruct_condition_met(
     return ConditionMet(to_seen_event(first) if first is not None and is_cause else None, held_since)
 
 
-def _earliest_log(logs: FoundEvents) -> ChainLog | None:
+def earliest_log(logs: FoundEvents) -> ChainLog | None:
+    """Return the first of the logs on the chain."""
     return min(logs.values(), key=lambda log: (log.block, log.log_index), default=None)
 
 
@@ -350,7 +374,7 @@ async def _select_event(
     awaited = chain_events(inputs.condition)
     if not awaited:
         return ConditionMet()
-    first = _earliest_log({event: log for event, log in inputs.logs.items() if event in awaited})
+    first = earliest_log({event: log for event, log in inputs.logs.items() if event in awaited})
     others = {event: log for event, log in inputs.logs.items() if event not in awaited}
     if first is not None and not replace(inputs, logs=others).is_satisfied():
         return ConditionMet(to_seen_event(first))

@@ -8,7 +8,7 @@ from typing import Protocol
 from agent.handlers import Handlers, Invocation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.block_time import SETTLED_SPAN, first_block_since, require_block
-from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges
 from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.common.bounded_cache import BoundedCache
@@ -22,6 +22,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
 )
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, chain_events
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, PhaseDefinition
+from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -143,6 +144,10 @@ class SearchCache:
         default_factory=lambda: BoundedCache(MAX_SEARCHES)
     )
 
+    _first_attempts: BoundedCache[tuple[ObservationSlot, BlockNumber], BlockNumber] = field(
+        default_factory=lambda: BoundedCache(MAX_SEARCHES)
+    )
+
     async def find_execution_start(self, slot: ObservationSlot, view: PhaseView, chain: Chain) -> BlockNumber:
         """Return the first block with the timestamp at which the attempt's execution started. Raises ChainError."""
         if (key := (slot, view.started_block)) not in self._execution_starts:
@@ -151,6 +156,27 @@ class SearchCache:
             attempt_start = await require_block(chain, view.started_block)
             self._execution_starts[key] = await first_block_since(chain, attempt_start, execution.started_at)
         return self._execution_starts[key]
+
+    async def find_first_attempt_start(
+        self, slot: ObservationSlot, view: PhaseView, chain: Chain
+    ) -> BlockNumber:
+        """Return the block in which the phase's first attempt started. Raises ChainError."""
+        if view.attempt <= 1:
+            return view.started_block
+        if (known := self._first_attempts.get(key := (slot, view.started_block))) is not None:
+            return known
+        began = await self.find_execution_start(slot, view, chain)
+        read = partial(chain.execution_events, slot.execution_id)
+        async for _, events in search_in_ranges(read, began, view.started_block):
+            for logged in events:
+                event = logged.event
+                if isinstance(event, PhaseStarted) and (event.phase_index, event.attempt) == (
+                    slot.phase_index,
+                    1,
+                ):
+                    self._first_attempts[key] = logged.block
+                    return logged.block
+        raise ChainError(Reason.ENDPOINT_LAGS, "The RPC endpoint has no log of the phase's first attempt.")
 
     async def load_condition(
         self, slot: ObservationSlot, start: BlockNumber, load: Callable[[], Awaitable[Condition]]

@@ -56,6 +56,7 @@ from hourglass.workflow.authoring.action_streams import complete_value, forwarde
 from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase
 from hourglass.workflow.authoring.call_expiry import add_call_terms
 from hourglass.workflow.authoring.compiling import run_when_function, validate_dynamic_condition
+from hourglass.workflow.authoring.waits import find_waiting_branch
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
@@ -347,7 +348,8 @@ async def compute_condition(
     workflow: Workflow, request: Message, chain: ChainSource | None = None
 ) -> Condition:
     """Run the workflow function that computes the phase's condition."""
-    phase, context = workflow.phases[request["phase"]], _build_context(workflow, request, chain)
+    phase = find_waiting_branch(workflow.phases[request["phase"]], workflow.phases)
+    context = _build_context(workflow, request, chain)
     if (known := CONDITION_CACHE.get_cached(phase, context)) is not None:
         return known
     assert phase.when is not None, "the phase has a static condition"

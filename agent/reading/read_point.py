@@ -126,7 +126,7 @@ async def _trigger_block(slot: ObservationSlot, chain: Chain) -> ReadBlock:
     read = partial(chain.logs_matching, chain.state_machine, topics)
     async for _, logs in read_in_ranges(read, view.started_block, view.block, newest_first=True):
         if logs:
-            return await _fetch_block(logs[-1].block, chain)
+            return await fetch_block(logs[-1].block, chain)
     return ReadBlock(view.started_block, view.started_at)
 
 
@@ -163,7 +163,7 @@ async def earliest_satisfied_block(
                 return started.block
 
     block = await since(condition)
-    return started if block is None or block <= started.block else await _fetch_block(block, chain)
+    return started if block is None or block <= started.block else await fetch_block(block, chain)
 
 
 async def earliest_satisfied_time(
@@ -189,7 +189,7 @@ async def earliest_satisfied_time(
                 block = max(block, logs[part.event].block)
             case _:
                 return None
-    return time if block == view.started_block else max(time, (await _fetch_block(block, chain)).time)
+    return time if block == view.started_block else max(time, (await fetch_block(block, chain)).time)
 
 
 async def first_block_at_or_after(
@@ -206,7 +206,7 @@ async def first_block_at_or_after(
         blocks, seconds = late.block - early.block, late.time - early.time
         step = blocks // 2 if guesses >= MAX_INTERPOLATION_STEPS else (when - early.time) * blocks // seconds
         guesses += 1
-        middle = await _fetch_block(BlockNumber(early.block + min(max(step, 1), blocks - 1)), chain)
+        middle = await fetch_block(BlockNumber(early.block + min(max(step, 1), blocks - 1)), chain)
         if middle.time < when:
             early = middle
         else:
@@ -214,7 +214,8 @@ async def first_block_at_or_after(
     return late
 
 
-async def _fetch_block(number: BlockNumber, chain: Chain) -> ReadBlock:
+async def fetch_block(number: BlockNumber, chain: Chain) -> ReadBlock:
+    """Return a block's number and time. Raises ChainError."""
     block = await chain.block(number)
     if block is None:
         raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {number} yet.")

@@ -10,6 +10,12 @@ from contextlib import suppress
 from agent.rules.checks import ChainSnapshot, Rejection, reject_unless
 from hourglass.certificate.slots import Slot
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.stored_waits import (
+    WaitForm,
+    decode_whole_condition,
+    ended_wait_of,
+    wait_of,
+)
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
@@ -78,6 +84,8 @@ def may_speculate_without_alarm(phase: PhaseDefinition) -> bool:
         return False
     if not phase.trigger_condition:
         return True
+    if wait_of(phase) is not None or ended_wait_of(phase) is not None:
+        return False
     condition = decode(phase.trigger_condition, phase.dependencies)
     if not set(alarm_phases_in(condition)):
         return _results_may_decide(condition, True) and not chain_events(condition)
@@ -120,7 +128,7 @@ def dated_parts(phase: PhaseDefinition) -> list[DatedPart]:
     on an orphaned fork. `Deliveries` logs a result once, so an omitted log keeps the condition false.
     """
     dated: list[DatedPart] = []
-    required = [decode(phase.trigger_condition, phase.dependencies)] if phase.trigger_condition else []
+    required = [decode_whole_condition(phase)]
     while required:
         match part := required.pop():
             case AllOf(parts):
@@ -133,8 +141,12 @@ def dated_parts(phase: PhaseDefinition) -> list[DatedPart]:
 
 
 def is_dated_by_chain(phase: PhaseDefinition) -> bool:
-    """Return True if the chain proves a time before which the phase's condition was false."""
-    return bool(dated_parts(phase))
+    """Return True if the chain proves a time before which the agent signed nothing that conflicts with a met condition.
+
+    That is a time before which the condition was false, or the end of a window before which only True is signed.
+    """
+    wait = wait_of(phase)
+    return (wait is not None and wait.form is WaitForm.BOOL) or bool(dated_parts(phase))
 
 
 def check_series_time(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:

@@ -10,8 +10,8 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.workflow.call_marks import returns_calls
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_conditions import is_dynamic
-from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition, read_dependency_of
 from hourglass.workflow.execution.events import PhaseStarted
@@ -108,17 +108,13 @@ class AttemptContext:
 
         The value is False if the results of the phase's dependencies already satisfy the condition.
         """
-        if not self.phase.trigger_condition:
-            return False
-        condition = decode(self.phase.trigger_condition, self.phase.dependencies)
+        condition = decode_whole_condition(self.phase)
         return evaluate_from_results(condition, self.dependency_results) is not True
 
     @property
     def awaits_delivery(self) -> bool:
         """True if the phase's condition may be waiting for a consumer contract to receive a result."""
-        if not self.phase.trigger_condition:
-            return False
-        condition = decode(self.phase.trigger_condition, self.phase.dependencies)
+        condition = decode_whole_condition(self.phase)
         return is_dynamic(condition) or bool(awaited_deliveries(condition))
 
     @property

@@ -16,8 +16,8 @@ from hourglass.certificate.table_rule import (
     judge_table,
     table_lifetime,
 )
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_conditions import TimeThreshold
-from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import (
     BasisPoints,
@@ -361,7 +361,7 @@ def _check_time_condition(phase: PhaseDefinition, now: ChainTime, ends_s: int) -
     """Warn if the condition's time is later than the phase's last possible deadline."""
     if not phase.trigger_condition:
         return
-    match decode(phase.trigger_condition, phase.dependencies):
+    match decode_whole_condition(phase):
         case TimeThreshold(timestamp) if timestamp > now + ends_s:
             yield Finding(
                 Severity.WARNING,

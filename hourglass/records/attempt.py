@@ -12,7 +12,7 @@ from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.records.attempt_events import PhaseInputs
-from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
@@ -151,7 +151,7 @@ class PhaseAttempt:
         """True if the chain shows that the phase's condition is satisfied."""
         if not self.phase.trigger_condition or self.condition_holds is not None:
             return bool(self.condition_holds)
-        condition = decode(self.phase.trigger_condition, self.phase.dependencies)
+        condition = decode_whole_condition(self.phase)
         return evaluate_from_results(condition, self.inputs.dependency_results) is True
 
     @property

@@ -18,6 +18,7 @@ from hourglass.records.story import Gate
 from hourglass.records.stream_health import MAX_NAMES, absent_operators
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText, format_duration, inline_summary
+from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.definition import FailurePolicy
 from hourglass.workflow.execution.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.workflow.execution.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
@@ -253,7 +254,8 @@ def _predict_end(attempt: PhaseAttempt, gate: Gate, limit: ChainTime | None) -> 
     """Return the earliest end of the phase's last attempt, and what the contract does then."""
     options, end = attempt.phase.options, int(attempt.deadline)
     # The contract knows only what the dependencies' results prove, and nothing of deliveries.
-    is_met, state = replace(attempt, condition_holds=None).is_condition_met, gate.execution.phase(gate.index)
+    is_met = wait_of(attempt.phase) is not None or replace(attempt, condition_holds=None).is_condition_met
+    state = gate.execution.phase(gate.index)
     if action_after_deadline(attempt.phase, state, ChainTime(end + 1), limit, is_met) is DeadlineAction.SKIP:
         return end, "the phase is skipped"
     end += (options.effective_max_attempts - attempt.slot.attempt) * attempt.phase.timeout_s

@@ -18,10 +18,12 @@ from hourglass.records.status_answers import (
 from hourglass.records.story import Gate
 from hourglass.records.stream_health import STOPPED_REASONS, describe_problems, describe_state
 from hourglass.records.typed_results import decode_payload, decode_result
+from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.execution.state import OPEN, ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, PhaseIndex
+from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.actions import decode_calls, holds_calls
@@ -73,6 +75,8 @@ def _story_columns(gate: Gate, codes: Sequence[str]) -> dict[str, Any]:
     calls = decode_calls(result) if holds_calls(result) else []
     addresses = [*([event.emitter] if event else []), *(call.to for call in calls)]
     text = decode_result(result, phase, names=names).text if completed else ""
+    if wait_of(phase) is not None and result == SKIPPED_RESULT:
+        text = "skipped"
     # Of all CONTINUOUS phases, only an idle stream with `until` has a result of one word.
     is_idle = phase.phase_type is PhaseType.CONTINUOUS and len(result) == WORD_BYTES
     return {

@@ -17,6 +17,7 @@ from hourglass.replay.operator_results import ReplayTools, recompute_result, ver
 from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.stored_waits import ended_wait_of
 from hourglass.workflow.conditions.trigger_conditions import is_dynamic
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import chain_events
@@ -137,6 +138,8 @@ async def _rerun(
 def _awaits_event(phase: PhaseDefinition) -> bool:
     if not PLANS[phase.phase_type].gated:
         return False
+    if (ended := ended_wait_of(phase)) is not None:
+        return ended.may_have_event
     condition = decode(phase.trigger_condition, phase.dependencies)
     return is_dynamic(condition) or bool(chain_events(condition))
 

@@ -33,6 +33,7 @@ from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, certified_ticks
 from hourglass.replay.past_chain import HistoricalChain, resolve_hashed_payload
+from hourglass.workflow.conditions.stored_waits import is_certified_without_handler
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -84,6 +85,8 @@ async def recompute_result(
     Raises `RefusedError` if an operator would refuse, `HandlerError` if the handler or reducer fails, and `ChainError`
     if the inputs are available only on chain.
     """
+    if is_certified_without_handler(attempt.terms.phase, recorded):
+        return recorded  # The signatures show how the wait ended, and no code computes that.
     if not attempt.terms.plan.observes:
         return await _run_duty(attempt.terms.build_request(attempt.terms.slot), attempt, tools, 0.0)
     refusal: RefusedError | None = None
@@ -339,5 +342,9 @@ def _reconstruct_chain_state(
         aggregators=terms.aggregators,
     )
     return ChainSnapshot(
-        view, terms.table, terms.phase, execution_start=terms.started_at if terms.is_speculative else None
+        view,
+        terms.table,
+        terms.phase,
+        execution_start=terms.started_at if terms.is_speculative else None,
+        phases=workflow.definition.phases,
     )

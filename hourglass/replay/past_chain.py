@@ -7,6 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from agent.conditions.condition import ConditionMet, reconstruct_condition_met
+from agent.conditions.event_search import AlwaysDelivered, SearchCache
+from agent.conditions.timed_waits import TimedWaits
 from agent.handlers import Handlers, Invocation
 from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import ReadBlock, first_block_at_or_after, read_point_of
@@ -54,9 +56,14 @@ class HistoricalChain:
         past_evidence, met = replace(evidence, view=view), ConditionMet()
         if PLANS[phase.phase_type].gated and phase.options.trigger_mode is TriggerMode.OPERATORS:
             identity = replace(me, deliveries=self.deliveries)
-            met = await reconstruct_condition_met(
-                replace(code, snapshot=past_evidence), self.chain, handlers, identity
+            past_code = replace(code, snapshot=past_evidence)
+            waits = TimedWaits(
+                self.chain, handlers, replace(identity, confirmations=0), SearchCache(AlwaysDelivered())
             )
+            if isinstance(ended := await waits.evaluate(past_code), ConditionMet):
+                met = ended
+            else:
+                met = await reconstruct_condition_met(past_code, self.chain, handlers, identity)
         point = await read_point_of(code.request.slot, past_evidence, self.chain, met.held_since, 0)
         return replace(code, read_point=point, awaited=met.awaited)
 

@@ -25,7 +25,7 @@ REFUSALS = {
     "would be skipped in the wrong cases": "run_if_skipped=True",
     "it can deliver its result even if": "`after`|later `immediate` phase",
     "the chain cannot tell whether": "Remove that option",
-    "can have no `otherwise`": "`bool` phase",
+    "can have no `otherwise`": "`bool` phase|from a function",
     "would have no effect": "longer `timeout`",
     "it compares a number with": "function that returns a bool",
     "only an int or a Decimal can be compared": "function that returns a bool",
@@ -139,7 +139,11 @@ def _check_waiting(module, definition, interpreter):
         for index in awaited:  # the list grows
             awaited += [other for other in definition.phases[index].dependencies if other not in awaited]
         names = {definition.phases[index].name for index in awaited} & interpreter.steps.keys()
-        assert names == set(interpreter.in_order(interpreter.waits_for(name))), name
+        # A branch that waits for a delivery may itself certify that its time has passed.
+        before = interpreter.in_order([name])
+        arms = {interpreter.steps[other].previous for other in before} - {None}
+        certifying = {arm for arm in arms if getattr(module, arm)._may_have_placeholder}
+        assert names == set(interpreter.in_order({*interpreter.waits_for(name), *certifying})), name
         assert (EARLIER_EVENTS_MARKER in stored.metadata) == interpreter.sees_earlier_events(name), name
 
 

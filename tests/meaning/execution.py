@@ -25,6 +25,7 @@ from hourglass.localnet.deployment import LOCAL_AVS
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.workflow.conditions.stored_waits import LAPSED_RESULTS, decode_whole_condition, wait_of
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     BlockThreshold,
@@ -35,7 +36,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TimeThreshold,
     is_dynamic,
 )
-from hourglass.workflow.conditions.trigger_encoding import decode, map_leaves, with_computed
+from hourglass.workflow.conditions.trigger_encoding import map_leaves, with_computed
 from hourglass.workflow.conditions.trigger_rules import build_trigger_data, evaluate_from_results
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ChainId
@@ -118,9 +119,7 @@ class Execution:
         flow, index = self.module.flow, started.phase_index
         phase, stored = flow.phases[index], self.definition.phases[index]
         results, self.current = self.state.results(stored.dependencies), phase.name
-        condition = (
-            decode(stored.trigger_condition, stored.dependencies) if stored.trigger_condition else Always()
-        )
+        condition, wait = decode_whole_condition(stored), wait_of(stored)
         if self.state.phase(index).status is PhaseStatus.CONDITIONAL_WAITING:
             is_met = phase.name in self.scenario.happening and self._holds(condition, results)
             return (
@@ -141,7 +140,8 @@ class Execution:
             if is_dynamic(condition):
                 condition = with_computed(condition, await python_worker.compute_condition(flow, request))
             if not self._holds(condition, results):
-                return None
+                lapsed = wait and LAPSED_RESULTS.get(wait.form)
+                return lapsed and self._certify(started, lapsed)
             result = await python_worker.perform(flow, request)
         except HandlerError as error:
             if phase.name in self.scenario.failing and phase.name in self.inputs:

@@ -246,7 +246,7 @@ class GraphWriter(Writer):
             and step.condition
             and step.name in names
             and step.name not in taken
-            and (not self.is_wait(step.condition) or self.sometimes(10))
+            and (not self.is_wait(step.condition) or self.sometimes(2))
         ]
         if not names or (kind == "otherwise" and not branches):
             kind = self.pick(("immediate", "coordination"))
@@ -270,7 +270,7 @@ class GraphWriter(Writer):
             "continue" if self.sometimes(6, "continue") else "fail",
             1 + self.sometimes(12),
         )
-        if kind in ("when", "otherwise") and self.is_wait(fields.get("condition")) and not self.sometimes(10):
+        if kind in ("when", "otherwise") and self.is_wait(fields.get("condition")) and self.sometimes(2):
             fields["on_failure"], fields["attempts"] = "fail", 1
         is_read = kind in ("when", "otherwise") and self.sometimes(4, "reads")
         readable = self.readable()

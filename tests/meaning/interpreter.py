@@ -93,21 +93,46 @@ class Interpreter:
         if self.is_guarded(step.name) and not self.may_start(step, ends, world):
             return SKIPPED
         is_skippable = step.kind in BRANCHES or step.skip_if_unmet or has_found(step.condition)
-        holds = self.is_met(step, ends, world)
+        is_certain = self.is_open_ended(step) and isinstance(world, OpenWorld)
+        holds = self.is_met(step, ends, Eventful() if is_certain else world)
         if holds and (step.kind != "source" or world.happens(step.name)):
             started.append(step.name)
             if not world.fails(step):
                 return (world.value(step.name),)
             if is_skippable and self.was_waiting(step, ends, world):
                 return SKIPPED
-        elif is_skippable:
+        elif is_skippable and not self.is_still_waiting(step, ends):
             return SKIPPED
         if step.on_failure in self.steps:
             return self.resolve(self.steps[step.on_failure], ends, world, started)
         return FAILED if step.on_failure == "continue" else STOPPED
 
+    def is_open_ended(self, step):
+        """True for a branch that waits only for what must still come. No generated call is owed."""
+        waits = [(leaf, sign) for leaf, sign in leaves(step.condition) if isinstance(leaf, Wait | Delivered)]
+        is_certain = all(
+            getattr(leaf, "spelling", "") in ("time", "block") and not sign for leaf, sign in waits
+        )
+        return self.has_rules_2 and step.kind in BRANCHES and bool(waits) and is_certain
+
+    def is_still_waiting(self, step, ends):
+        """True if the results allow an open-ended wait to end. If it does not, its attempts fail."""
+        return self.is_open_ended(step) and self.is_met(step, ends, Eventful())
+
+    def is_refuted(self, branch, ends, world):
+        """True if the branch's condition is false, so that its `otherwise` runs."""
+        judge = self.holds if branch.run_if_skipped else self.decide
+        has_wait = any(isinstance(leaf, Wait | Delivered) for leaf, _ in leaves(branch.condition))
+        if not has_wait:
+            return judge(branch.condition, ends, world, branch.name) is False
+        if self.is_met(branch, ends, Eventful()):
+            return not self.is_open_ended(branch) and not self.is_met(branch, ends, world)
+        return judge(branch.condition, ends, Eventful(), branch.name) is False
+
     def was_waiting(self, step, ends, world):
-        """A missed deadline skips a phase unless earlier results alone have made its condition true."""
+        """A missed deadline skips a phase unless results alone have made its condition true, or it is a branch."""
+        if self.has_rules_2 and step.kind in BRANCHES:
+            return False
         if step.kind == "source":
             return step.on_failure == "continue"  # The chain cannot tell that failure from a skip.
         if isinstance(step.condition, Function):
@@ -136,8 +161,7 @@ class Interpreter:
                 has_result(ends[name]) for name in needed
             ):
                 return False
-            judge = self.holds if previous.run_if_skipped else self.decide
-            if judge(previous.condition, ends, world, previous.name) is not False:
+            if not self.is_refuted(previous, ends, world):
                 return False
         if step.run_if_skipped:
             return True
@@ -331,6 +355,13 @@ class Uneventful:
 
     def happens(self, _what, _owner):
         return False
+
+
+class Eventful:
+    """A world in which every wait ends."""
+
+    def happens(self, _what, _owner):
+        return True
 
 
 class UndecidedError(Exception):

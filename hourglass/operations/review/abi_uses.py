@@ -64,7 +64,7 @@ def find_abi_uses(workflow: Workflow, folder: Path) -> list[AbiUse]:
 
 
 def _find_stored_uses(workflow: Workflow) -> Iterator[AbiUse]:
-    conditions = [phase.trigger_condition for phase in workflow.compile().phases]
+    conditions = [phase.trigger_condition for phase in workflow.phases]
     for address, chain_id, _, abi in loaded_abis.values():
         for event in chain(*abi.events.values()):
             for trigger in workflow.awaited:

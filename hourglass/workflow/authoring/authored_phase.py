@@ -15,6 +15,7 @@ from typing import Any, Protocol, TypedDict, TypeVar, overload
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.triggers import compare_phase
+from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHECK_INTERVAL_S,
     MIN_CHECK_INTERVAL_S,
@@ -32,7 +33,7 @@ from hourglass.workflow.encoding.slips import reject_slip
 from hourglass.workflow.encoding.value_codecs import BOOL, ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
 from hourglass.workflow.handler.permissions import Permissions
-from hourglass.workflow.identifiers import Address, BasisPoints
+from hourglass.workflow.identifiers import Address, BasisPoints, PhaseIndex
 from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.phases import PhaseType
@@ -104,6 +105,15 @@ class Branch:
     """The alternative before this one, after whose dependencies it runs."""
     awaited: tuple[str, ...] = ()
     """The names of the derived dependencies, whose skip does not stop it."""
+
+
+@dataclass(frozen=True, slots=True)
+class BranchWait:
+    """How a branch waits under the rules 2."""
+
+    form: WaitForm
+    waiter: PhaseIndex | None = None
+    """The `bool` phase that waits for it, with the form BOOL."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +192,10 @@ class Phase(PhaseReference[T]):
     """For a COORDINATION phase, the condition without which operators certify `SKIPPED_RESULT`."""
     _returns: Condition | None = None
     """For a phase that the compiler has added, the condition that it evaluates."""
+    _wait: BranchWait | None = None
+    _awaits: Condition | None = None
+    """For a phase that the compiler has added to wait for the next one, that branch's condition."""
+    _has_default_attempts: bool = False
     _is_corrected: bool = False
     """True if the phase follows the rules 1, but release 0.9.0 would refuse it or run it differently."""
 
@@ -204,7 +218,11 @@ class Phase(PhaseReference[T]):
         return True
 
     def _is_placeholder(self, result: bytes) -> bool:
-        return self._gate is not None and result == SKIPPED_RESULT
+        return self._may_have_placeholder and result == SKIPPED_RESULT
+
+    @property
+    def _may_have_placeholder(self) -> bool:
+        return self._gate is not None or (self._wait is not None and self._wait.form is WaitForm.PLACEHOLDER)
 
     def _record_use_as_value(self, is_constant: bool) -> None:
         """Note a test of the phase itself. It `is_constant` unless the code may only be looking the phase up."""

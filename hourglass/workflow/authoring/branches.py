@@ -18,11 +18,19 @@ from hourglass.workflow.authoring.authored_phase import (
 from hourglass.workflow.authoring.call_expiry import with_reads_at
 from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOptions
 from hourglass.workflow.authoring.decisions import build_test, returned_true
+from hourglass.workflow.authoring.default_attempts import DEFAULT_ATTEMPTS
 from hourglass.workflow.authoring.earlier_events import list_ancestors
-from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
+from hourglass.workflow.authoring.phase_lists import (
+    Phases,
+    resolve_phases,
+    stored_condition,
+    with_dependencies,
+)
 from hourglass.workflow.authoring.reachable_code import Reach
+from hourglass.workflow.authoring.requirements import refuting_results
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
-from hourglass.workflow.conditions.forms import conjuncts, opposite
+from hourglass.workflow.conditions.forms import NEVER, conjuncts, opposite
+from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
@@ -68,7 +76,8 @@ class BranchPhases(ConditionalPhases):
         unless `any_of` offers an alternative.
         It also waits for the phases that its handler passes to `ctx.result` by name. The phases that follow it are
         skipped with it. If the handler returns calls, `deliver_to` defaults to the project's `Forwarder`. A list of
-        calls gets 3,000,000 gas by default, or twice that with `calls_expire="never"`.
+        calls gets 3,000,000 gas by default, or twice that with `calls_expire="never"`. With `rules: 2`, a branch has
+        three attempts by default, and a missed deadline never skips it.
 
         Args:
             condition: A comparison such as `price < 97`, a `bool` phase, any other condition, or a deterministic
@@ -76,8 +85,9 @@ class BranchPhases(ConditionalPhases):
                 own before the branch. With one, it returns the condition to wait for.
             operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
             threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
-            timeout: The time limit of each attempt, including any wait for the condition. Defaults to five minutes if
-                earlier results decide the condition.
+            timeout: The time limit of each attempt. Defaults to five minutes if earlier results decide the condition.
+                For a wait, it is the time after which the condition counts as false. A wait for only times, blocks
+                and owed calls never does.
             reads_at: A phase that the condition compares. `ctx.chain` then reads the block in which that phase started,
                 so both can complete in one block. `calls_expire` counts from that block, and is required. The branch
                 then defaults to three attempts of a minute.
@@ -112,8 +122,9 @@ class BranchPhases(ConditionalPhases):
     ) -> ResultDecorator:
         """Add the alternative of a branch, as `else` or `elif` would. It has the defaults of `when`.
 
-        The alternative runs if the branch's condition is false. If the branch is skipped with an earlier phase, or that
-        phase gives it nothing to compare, neither runs. It therefore takes no `run_if_skipped`.
+        The alternative runs if the branch's condition is false, or its wait has lasted its `timeout`. If the branch is
+        skipped with an earlier phase, or that phase gives it nothing to compare, neither runs. It therefore takes no
+        `run_if_skipped`.
 
         Args:
             branch: A phase that `when`, or `otherwise` with `when`, has returned.
@@ -127,8 +138,8 @@ class BranchPhases(ConditionalPhases):
             A decorator that adds the handler to the workflow and returns its `Phase`.
 
         Raises:
-            DefinitionError: Earlier results do not decide the branch's condition, or an option or the handler's
-                signature is invalid.
+            DefinitionError: The branch's condition can never be false, or an option or the handler's signature is
+                invalid.
 
         Example:
             ```python
@@ -158,12 +169,18 @@ class BranchPhases(ConditionalPhases):
             raise DefinitionError(
                 f"the alternative of {branch.name!r} would run without a value to compare: remove `run_if_skipped`."
             )
-        if is_left_to_operators(branch._branch.own):
+        if branch._wait and branch._wait.form is WaitForm.OPEN_ENDED and refuting_results(branch) == NEVER:
+            raise DefinitionError(
+                f"phase {branch.name!r} can have no `otherwise`: it waits for a time, a block or an owed call, which "
+                "must still come, so its `timeout` does not end the wait. To give up after that time, return the "
+                "condition from a function, as in `when(lambda ctx: delivered(pay), timeout=…)`."
+            )
+        if self._rules < Rules.CHECKED and is_left_to_operators(branch._branch.own):
             raise DefinitionError(
                 f"phase {branch.name!r} can have no `otherwise`: only operators can check its condition, so the chain "
                 "cannot tell a false condition from a failed handler. Return the test from a `bool` phase, and make "
                 "that the condition, or pass a function that returns a bool, and no `timeout`. To act if a wait "
-                "lasts too long, join it with `at_time` in `any_of`, as the guide to conditions shows."
+                "lasts too long, write `rules: 2` in hourglass.yaml."
             )
         return lambda handler: self._add_branch(
             handler, when, branch, operator_set, threshold, timeout, common
@@ -181,7 +198,10 @@ class BranchPhases(ConditionalPhases):
         reads_at: Phase[Any] | None = None,
     ) -> Phase[Any]:
         where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
-        if callable(when) and not isinstance(when, NonEmptyResult) and self._is_test(when, timeout):
+        if self._rules >= Rules.CHECKED:
+            common = {"attempts": DEFAULT_ATTEMPTS, **common}
+        searched = self.phases[when.phase_index :][:1] if isinstance(when, NonEmptyResult) else []
+        if callable(when) and self._is_test(when, timeout):
             when = self._add_test(handler, when, previous, operator_set, threshold, timeout, common)
         is_else = when is None and previous is not None
         given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]
@@ -206,18 +226,22 @@ class BranchPhases(ConditionalPhases):
             phase = with_reads_at(phase, reads_at)
         own = None if is_else else stored_condition(phase)
         settings = phase.settings
-        if is_left_to_operators(own) and (settings.attempts > 1 or settings.on_failure != "fail"):
+        is_skipped_if_late = self._rules < Rules.CHECKED and is_left_to_operators(own)
+        if is_skipped_if_late and (settings.attempts > 1 or settings.on_failure != "fail"):
             raise DefinitionError(
                 f"{where}: only operators can check its condition, so a missed deadline skips it, and `attempts` and "
-                "`on_failure` would have no effect. Give it a longer `timeout`, or use `conditional`."
+                "`on_failure` would have no effect. Give it a longer `timeout`, use `conditional`, or write "
+                "`rules: 2` in hourglass.yaml."
             )
-        phase = self._add_phase(_as_branch(phase, own, previous))
+        phase = self._add_phase(_as_branch(with_dependencies(phase, searched), own, previous))
         if reads_at is not None:
             _check_read_dependency(phase, reads_at, self.phases)
         return phase
 
     def _is_test(self, function: When, timeout: Duration | None) -> bool:
         """Return True if the function gets a phase of its own, whose error fails the execution instead of a skip."""
+        if isinstance(function, NonEmptyResult):
+            return self._rules >= Rules.CHECKED
         reach = Reach.of(function)
         is_certain = self._rules >= Rules.CHECKED and reach.is_known and not reach.polls
         return not reach.may_wait and (timeout is None or is_certain)

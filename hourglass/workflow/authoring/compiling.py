@@ -16,6 +16,7 @@ from hourglass.workflow.authoring.function_values import interpret_value, is_str
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
+from hourglass.workflow.authoring.waits import with_stored_wait
 from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
 from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -77,7 +78,9 @@ def compile_workflow(
     name: str, timeout_s: int, phases: Sequence[Phase[Any]], rules: Rules
 ) -> WorkflowDefinition:
     """Compile and validate a workflow. Raises DefinitionError if the workflow is invalid or could never complete."""
-    compiled = tuple(_compile_phase(phase, phases, rules) for phase in phases)
+    compiled = tuple(
+        with_stored_wait(_compile_phase(phase, phases, rules), phase, phases) for phase in phases
+    )
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
     _check_values_per_second(definition)
@@ -88,9 +91,7 @@ def compile_workflow(
         ):
             raise DefinitionError(f"phase {phase.name!r}: {text}")
         if compiled_phase.trigger_condition:
-            _check_condition(
-                phase, decode(compiled_phase.trigger_condition, compiled_phase.dependencies), definition
-            )
+            _check_condition(phase, decode(phase.trigger_condition, compiled_phase.dependencies), definition)
         if isinstance(phase.when, FixedCondition):
             validate_dynamic_condition(phase.when.condition, phase, definition)
             if _is_upgraded(phases, rules):  # Operators get the rewritten condition, which can be longer.

@@ -17,6 +17,7 @@ from hourglass.workflow.authoring.comparisons import read_condition
 from hourglass.workflow.authoring.function_values import DEFAULT_TIMEOUT_S, run_function
 from hourglass.workflow.authoring.phase_lists import Phases, list_names
 from hourglass.workflow.authoring.reachable_code import Reach
+from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.trigger_conditions import Always, Comparison, Condition, ResultCompare
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
@@ -35,7 +36,7 @@ def build_decision(branch: Phase[Any], condition: Condition) -> Phase[bool]:
     async def decide(ctx: Context) -> bool:
         return evaluate_from_results(condition, ctx.results.items()) is True
 
-    decision = _build_phase(branch, decide)
+    decision = build_bool_phase(branch, decide)
     return replace(decision, settings=replace(decision.settings, run_if_skipped=True), _returns=condition)
 
 
@@ -53,9 +54,12 @@ def build_test(branch: Phase[Any], function: When, earlier: Phases, rules: Rules
             )
         return holds
 
-    test.__wrapped__ = function  # type: ignore[attr-defined]  # Reviews and errors then show the author's code.
-    required, checked = map(list_names, Reach.of(function).split_phases(earlier))
-    phase = _build_phase(branch, test)
+    if isinstance(function, NonEmptyResult):
+        required, checked = list_names(earlier[function.phase_index :][:1]), ()
+    else:
+        test.__wrapped__ = function  # type: ignore[attr-defined]  # Reviews and errors then show the author's code.
+        required, checked = map(list_names, Reach.of(function).split_phases(earlier))
+    phase = build_bool_phase(branch, test)
     # A fallback replaces the result of the branch, so it cannot stand in for the test.
     on_failure = "continue" if branch.settings.on_failure == "continue" else "fail"
     return replace(
@@ -70,9 +74,10 @@ def returned_true(decision: Phase[bool]) -> Condition:
     return ResultCompare(decision.index, Comparison.EQUAL, 1, workflow=decision.workflow)
 
 
-def _build_phase(branch: Phase[Any], handler: Handler[bool]) -> Phase[bool]:
+def build_bool_phase(branch: Phase[Any], handler: Handler[bool], suffix: str = SUFFIX) -> Phase[bool]:
+    """Return a phase with the branch's dependencies and operators, which takes its place in the order."""
     own = branch.settings
-    stem = branch.name.encode()[: MAX_NAME_BYTES - len(SUFFIX)].decode(errors="ignore")
+    stem = branch.name.encode()[: MAX_NAME_BYTES - len(suffix)].decode(errors="ignore")
     settings = PhaseSettings(
         own.operator_set,
         own.threshold,
@@ -84,7 +89,7 @@ def _build_phase(branch: Phase[Any], handler: Handler[bool]) -> Phase[bool]:
         run_if_skipped=own.run_if_skipped,
     )
     return Phase(
-        name=stem + SUFFIX,
+        name=stem + suffix,
         index=branch.index,
         workflow=branch.workflow,
         # Only a CONDITIONAL phase can have the threshold "none".
@@ -96,4 +101,5 @@ def _build_phase(branch: Phase[Any], handler: Handler[bool]) -> Phase[bool]:
         result_type=BOOL,
         settings=settings,
         permissions=branch.permissions,
+        _has_default_attempts=branch._has_default_attempts,
     )

@@ -153,8 +153,10 @@ def _list_tests(index: PhaseIndex, among: set[PhaseIndex], requirements: Require
 def _list_tested_in_code(phase: Phase[Any], phases: Phases) -> Iterator[str]:
     """Yield the results and inputs by which a phase's function may decide against it, whether or not it also waits."""
     named = map(repr, (*phase._stated.required, *phase._stated.checked))
+    if isinstance(phase._stated.test or phase.when, NonEmptyResult):
+        yield from named
+        return
     if (function := phase._stated.test or _find_function(phase)) is None:
-        yield from named if isinstance(phase.when, NonEmptyResult) else ()
         return
     reach = Reach.of(function)
     if phase._stated.test is None and reach.may_wait and not (reach.has_jump or reach.has_choice):

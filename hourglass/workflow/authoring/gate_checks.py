@@ -14,7 +14,12 @@ from hourglass.workflow.authoring.function_checks import find_function_faults, h
 from hourglass.workflow.authoring.function_values import describe_foreign_test
 from hourglass.workflow.authoring.gates import NEVER_RUNS, follows_guarded_phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
-from hourglass.workflow.authoring.requirements import Requirements, can_be_skipped, known_condition
+from hourglass.workflow.authoring.requirements import (
+    Requirements,
+    can_be_skipped,
+    known_condition,
+    refuting_results,
+)
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.forms import opposite, tested_phases, without_negated_comparisons
 from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
@@ -129,7 +134,8 @@ def _find_undecided_arms(phase: Phase[Any], requirements: Requirements) -> Itera
     tested = sorted(set.union(*tested_phases([test])))
     unknown = outcomes.reaches(requirements.indices(branch.settings.after))
     unknown &= all_hold(need.holds for need in requirements.shared_by_arms(branch))
-    unknown &= ~outcomes.may_hold(test) & ~outcomes.may_hold(without_negated_comparisons(opposite(test)))
+    refuted = refuting_results(branch) if branch._wait else without_negated_comparisons(opposite(test))
+    unknown &= ~outcomes.may_hold(test) & ~outcomes.may_hold(refuted)
     unknown &= any_holds(outcomes[index].has_value for index in tested)
     for index in (index for index in tested if unknown & ~outcomes[index].has_value is not FALSE):
         name = requirements.phases[index].name
@@ -163,7 +169,7 @@ def _advise(phase: Phase[Any], gate: Phase[Any]) -> str:
 def _find_escapes(phase: Phase[Any], requirements: Requirements, action: str) -> Iterator[Fault]:
     """Yield a fault if the phase would act after a skipped branch."""
     later = "Do that in a later `immediate` phase"
-    if phase._gate is not None:
+    if phase._may_have_placeholder:
         text = (
             f"it can {action} even if it is skipped, because operators then certify a placeholder. {later}."
         )

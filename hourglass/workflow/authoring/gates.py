@@ -29,6 +29,7 @@ from hourglass.workflow.conditions.forms import conjuncts, join_all, tested_phas
 from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold
 from hourglass.workflow.conditions.outcomes import Outcomes
 from hourglass.workflow.conditions.shortening import shorten
+from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
@@ -164,6 +165,8 @@ def _with_implied_dependencies(phase: Phase[Any], earlier: Phases) -> Phase[Any]
     """Make the phase wait for the phases that its code names, and for those of the alternative before it."""
     previous = phase._branch.previous if phase._branch else None
     inherited = resolve_phases(previous.settings.after, earlier) if previous else []
+    if previous and previous._wait and previous._wait.form is not WaitForm.OPEN_ENDED:
+        inherited.append(earlier[previous.index if previous._wait.waiter is None else previous._wait.waiter])
     read, _ = results_used_by(phase, earlier)
     named = resolve_phases((*phase._stated.required, *phase._stated.checked), earlier)
     implied = [other for other in earlier if other in (*named, *read, *inherited) and not other._returns]

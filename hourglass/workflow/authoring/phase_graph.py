@@ -14,11 +14,13 @@ from hourglass.workflow.authoring.authored_phase import (
     checkable,
 )
 from hourglass.workflow.authoring.call_expiry import check_calls_expire, parse_calls_expire
+from hourglass.workflow.authoring.default_attempts import with_default_attempts
 from hourglass.workflow.authoring.earlier_events import with_earlier_events
 from hourglass.workflow.authoring.gate_checks import is_corrected
 from hourglass.workflow.authoring.gates import add_gates
 from hourglass.workflow.authoring.phase_lists import list_names
 from hourglass.workflow.authoring.start_rules import AutomaticStarts
+from hourglass.workflow.authoring.waits import add_wait
 from hourglass.workflow.encoding.value_codecs import ValueType, value_type_of
 from hourglass.workflow.handler.context import TaskHandler
 from hourglass.workflow.handler.declarations import parse_chains, parse_hosts, parse_secret_names
@@ -109,9 +111,11 @@ class PhaseGraph(AutomaticStarts):
             _stated=replace(phase._stated, after=list_names(phase.settings.after)),
         )
         *decisions, added = add_gates(numbered, self.phases, self._rules)
-        self.phases += decisions
+        self.phases += [with_default_attempts(decision, self.phases) for decision in decisions]
         if self._rules >= Rules.CHECKED:
-            added = with_earlier_events(added, self.phases)
+            added = with_default_attempts(with_earlier_events(added, self.phases), self.phases)
+            *waiters, added = add_wait(added, self.phases)
+            self.phases += waiters
         self.phases.append(added)
         return added
 
@@ -179,6 +183,7 @@ class PhaseGraph(AutomaticStarts):
             result_type=codec,
             decimals=common.get("decimals"),
             settings=settings,
+            _has_default_attempts=self._rules >= Rules.CHECKED and "attempts" not in common,
         )
 
 

@@ -7,7 +7,9 @@ from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.comparisons import stored_range
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
 from hourglass.workflow.conditions.forms import (
+    NEVER,
     conjuncts,
+    is_number,
     join_any,
     opposite,
     tested_phases,
@@ -15,8 +17,19 @@ from hourglass.workflow.conditions.forms import (
 )
 from hourglass.workflow.conditions.formulas import Formula, any_holds
 from hourglass.workflow.conditions.outcomes import Outcomes, Step
-from hourglass.workflow.conditions.trigger_conditions import Condition, HasResult
-from hourglass.workflow.conditions.trigger_encoding import with_computed
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    Always,
+    Comparison,
+    Condition,
+    DynamicCondition,
+    HasResult,
+    Not,
+    ResultCompare,
+    ResultDelivered,
+)
+from hourglass.workflow.conditions.trigger_encoding import map_leaves, with_computed
+from hourglass.workflow.conditions.waiting import assuming_waits
 from hourglass.workflow.definition import FailurePolicy, TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
@@ -46,6 +59,27 @@ def known_condition(phase: Phase[Any]) -> Condition | None:
     """Return the phase's whole condition, including a part that the definition cannot store."""
     stored, own = phase._gate or stored_condition(phase), phase._stated.condition
     return stored if stored is None or own is None or phase.when is None else with_computed(stored, own)
+
+
+def refuting_results(branch: Phase[Any]) -> Condition:
+    """Return the tests of results under which a waiting branch's condition is false, whatever happens."""
+    refuted = opposite(branch._stated.condition or Always())
+    if not branch.settings.run_if_skipped:
+        # The delivery of a missing result is unknown, like any other test of it.
+        refuted = map_leaves(
+            without_negated_comparisons(refuted),
+            lambda leaf: DynamicCondition() if isinstance(leaf, ResultDelivered) else leaf,
+        )
+    return assuming_waits(refuted, False)
+
+
+def _list_refutations(branch: Phase[Any]) -> Iterator[Condition]:
+    """Yield the ways in which the results can show that a waiting branch's condition is false."""
+    yield refuting_results(branch)
+    if branch._wait is not None and branch._wait.waiter is not None:
+        yield ResultCompare(branch._wait.waiter, Comparison.EQUAL, 0)
+    elif branch._may_have_placeholder:
+        yield AllOf((HasResult(branch.index), Not(is_number(branch.index))))
 
 
 class Requirements:
@@ -79,6 +113,10 @@ class Requirements:
         """Yield what an `otherwise` needs: all that the branch before it does, and that its condition is false."""
         if phase._branch and (previous := phase._branch.previous) and (test := previous._stated.condition):
             yield from self.shared_by_arms(previous)
+            if previous._wait is not None:
+                ends_unmet = join_any(part for part in _list_refutations(previous) if part != NEVER)
+                yield Requirement(self.outcomes.must_hold(ends_unmet), ends_unmet)
+                return
             refuted, needed = opposite(test), set.union(*tested_phases([test]))
             if previous._stated.is_three_valued and previous.settings.run_if_skipped:
                 # Its tests of phases without a result are false, but a function that has failed decides nothing.
@@ -148,4 +186,7 @@ class Requirements:
             is_placeholder_if_unmet=phase._gate is not None,
             returns=phase._returns,
             is_computed=phase.when is not None,
+            wait=phase._wait and phase._wait.form,
+            waiter=phase._wait and phase._wait.waiter,
+            awaits=phase._awaits,
         )

@@ -69,7 +69,8 @@ class Workflow(ContinuousPhases, BranchPhases):
     - `avs`: the address of the AVS that owns the operator set. Defaults to the state machine's AVS.
     - `required_stake`: the minimum total stake weight that the operator set must have when the phase starts, as
       "100 ether" or an integer. Defaults to the workflow's.
-    - `attempts`: the maximum number of attempts, each with the full timeout. Defaults to 1.
+    - `attempts`: the maximum number of attempts, each with the full timeout. Defaults to 1. With `rules: 2`, it is 3
+      for a branch, and for a phase whose calls are owed or that follows a delivering phase, unless it ticks or waits.
     - `on_failure`: what happens when the last attempt fails. "fail" (the default) fails the execution, "continue"
       continues without a result, and a phase or phase name starts that phase as a fallback.
     - `stored`: "bytes" or "hash". With "hash", the state machine stores only the hash of a result longer than 32 bytes,

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHILDREN,
+    MAX_VALUE,
     AllOf,
     Always,
     AnyOf,
@@ -27,6 +28,11 @@ OPPOSITES = {
     Comparison.GREATER: Comparison.AT_MOST,
     Comparison.AT_MOST: Comparison.GREATER,
 }
+
+
+def is_number(index: PhaseIndex) -> Condition:
+    """Return the condition that a phase's result is one word, which a placeholder is not."""
+    return ResultCompare(index, Comparison.AT_MOST, MAX_VALUE)
 
 
 def conjuncts(condition: Condition | None) -> Iterator[Condition]:

@@ -13,6 +13,7 @@ from hourglass.workflow.conditions.formulas import (
     any_holds,
     within,
 )
+from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_VALUE,
     AllOf,
@@ -52,6 +53,12 @@ class Step:
     """The condition whose truth value is its result, if the compiler has added the phase."""
     is_computed: bool = False
     """True if the definition stores only a part of the condition, so the chain never knows that it holds."""
+    wait: WaitForm | None = None
+    """How its wait ends, if no missed deadline skips it."""
+    waiter: PhaseIndex | None = None
+    """The phase that waits for it, and whose result says whether its condition has held."""
+    awaits: Condition | None = None
+    """The condition for which it waits, if it is such a phase."""
 
 
 class Outcome(NamedTuple):
@@ -163,8 +170,8 @@ class Outcomes:
 
     def _compare(self, test: ResultCompare) -> Formula:
         step, value = self.steps[test.phase_index], test.value
-        if step.returns is not None:
-            is_true = self.must_hold(step.returns)
+        if step.returns is not None or step.awaits is not None:
+            is_true = self._comes_to_hold(test.phase_index, step.returns or step.awaits)
             cases = (~is_true, 0), (is_true, 1)
             return any_holds(case for case, result in cases if test.comparison.evaluate(result, value))
         variable = Variable(test.phase_index, VALUE, *step.values)
@@ -179,6 +186,19 @@ class Outcomes:
         }
         return any_holds(within(variable, *interval) for interval in ranges[test.comparison])
 
+    def _comes_to_hold(self, index: PhaseIndex, condition: Condition | None) -> Formula:
+        wait_ends = within(Variable(index, "wait ends"), 1, 1)
+        return self.must_hold(condition) | self.may_hold(condition) & wait_ends
+
+    def _starts_handler(self, index: PhaseIndex) -> Formula:
+        """Return the formula that a phase whose wait no deadline ends gets past that wait."""
+        step = self.steps[index]
+        if step.waiter is not None:
+            return self.must_hold(ResultCompare(step.waiter, Comparison.EQUAL, 1))
+        if step.wait is WaitForm.PLACEHOLDER:
+            return self._comes_to_hold(index, step.condition)
+        return self.may_hold(step.condition)
+
     def _resolve(self, index: PhaseIndex) -> Outcome:
         step = self.steps[index]
         is_failure_final = step.on_failure is FailurePolicy.FAIL_EXECUTION
@@ -186,6 +206,8 @@ class Outcomes:
         is_decided = FALSE if step.awaits_source or step.is_computed else self.must_hold(step.condition)
         # A wait that ends without a result looks the same on-chain, whether or not its condition came to hold.
         wait_ends = ~is_decided & self.may_hold(step.condition) & within(Variable(index, "wait ends"), 1, 1)
+        if step.wait is not None:
+            is_decided, wait_ends = self._starts_handler(index), FALSE
         # Only a triggered wait can start its fallback.
         can_fall_back = step.awaits_source and step.on_failure is FailurePolicy.FALLBACK
         has_value = is_decided & succeeds | (wait_ends & succeeds if can_fall_back else wait_ends)
@@ -194,6 +216,8 @@ class Outcomes:
         else:
             is_skipped = ~is_decided & ~wait_ends if step.is_skippable else FALSE
             is_stored, fails = has_value, ~has_value & ~is_skipped
+        if step.wait is WaitForm.PLACEHOLDER:
+            is_stored = self.may_hold(step.condition)
         if step.on_failure is not FailurePolicy.FALLBACK:
             return Outcome(has_value, is_stored, is_skipped, fails if is_failure_final else FALSE, fails)
         fallback = SUCCEEDS if step.fallback is None else self[step.fallback]

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 
-from hourglass.workflow.conditions.forms import join_all, join_any
+from hourglass.workflow.conditions.forms import is_number, join_all, join_any
 from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
 from hourglass.workflow.conditions.outcomes import MIN_VALUE, NO_WORD, VALUE, Outcomes
+from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     Comparison,
     Condition,
@@ -40,10 +41,13 @@ def shorten(
 def _list_tests(wanted: Formula, phases: Sequence[PhaseIndex], outcomes: Outcomes) -> Iterator[Condition]:
     """Yield the tests to choose from, with the opposite of each. Of equivalent tests, the first is used."""
     plain: list[Condition] = [HasResult(index) for index in phases]
+    plain += [is_number(index) for index in phases if outcomes.steps[index].wait is WaitForm.PLACEHOLDER]
     formulas = wanted, *(outcomes[index].has_value for index in phases)
     choices = {node for formula in formulas for node in formula.walk() if node.variable.name == VALUE}
     bounds = {(PhaseIndex(node.variable.phase), bound) for node in choices for bound in node.bounds}
-    bounds |= {(index, 1) for index in phases if outcomes.steps[index].returns is not None}
+    bounds |= {
+        (index, 1) for index in phases if outcomes.steps[index].returns or outcomes.steps[index].awaits
+    }
     for index, bound in sorted(pair for pair in bounds if pair[0] in phases):
         if bound == NO_WORD:
             plain.append(ResultCompare(index, Comparison.AT_LEAST, MIN_VALUE))

@@ -15,7 +15,9 @@ from hourglass.workflow.conditions.forms import join_all
 from hourglass.workflow.conditions.trigger_conditions import Always, Condition, TriggerError
 from hourglass.workflow.conditions.trigger_encoding import decode, encode
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode
+from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.limits import SKIPPED_RESULT
 
 WAIT_MARKER, WAIT_HEADER = b"\xffwait=", struct.Struct(">BIH")
 """Starts a wait. Its form, its window and the length of its condition follow, and then the condition."""
@@ -34,6 +36,9 @@ class WaitForm(IntEnum):
     """False. The phase runs no handler, and its result is True if the condition has held."""
     PLACEHOLDER = 2
     """`SKIPPED_RESULT`, in place of the handler's value."""
+
+
+LAPSED_RESULTS = {WaitForm.BOOL: BOOL.encode(False), WaitForm.PLACEHOLDER: SKIPPED_RESULT}
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +95,18 @@ def is_open_ended_wait(phase: PhaseDefinition) -> bool:
     These must still come, so `condition_unmet` at the phase's deadline is neither a decision nor a failure.
     """
     return (wait := wait_of(phase)) is not None and wait.form is WaitForm.OPEN_ENDED
+
+
+def has_lapsed(phase: PhaseDefinition, result: bytes) -> bool:
+    """Return True if this result of the phase says that its window has passed without the condition."""
+    wait = wait_of(phase)
+    return wait is not None and result == LAPSED_RESULTS.get(wait.form)
+
+
+def is_certified_without_handler(phase: PhaseDefinition, result: bytes) -> bool:
+    """Return True if this result of the phase only says how its wait has ended."""
+    wait = wait_of(phase)
+    return wait is not None and (wait.form is WaitForm.BOOL or has_lapsed(phase, result))
 
 
 def decode_whole_condition(phase: PhaseDefinition) -> Condition:

@@ -1,11 +1,17 @@
 """Recognizes the conditions for which a phase may have to wait, because earlier results do not decide them."""
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.forms import NEVER, join_all, join_any, opposite
+from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
     Always,
+    AnyOf,
     Condition,
     HasResult,
+    Not,
     ResultCompare,
+    ResultDelivered,
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode
@@ -24,6 +30,25 @@ def is_left_to_operators(condition: Condition | None) -> bool:
     return condition is not None and any(map(is_awaited, leaves_of(condition)))
 
 
+def assuming_waits(condition: Condition, outcome: bool) -> Condition:
+    """Return the tests of results that remain if every wait ends in favor of this outcome."""
+    match condition:
+        case _ if not is_left_to_operators(condition):
+            return condition
+        case Not(part):
+            return opposite(assuming_waits(part, not outcome))
+        case AllOf(parts):
+            required = [assuming_waits(part, outcome) for part in parts]
+            return NEVER if NEVER in required else join_all(required)
+        case AnyOf(parts):
+            offered = [assuming_waits(part, outcome) for part in parts]
+            return Always() if Always() in offered else join_any(part for part in offered if part != NEVER)
+        case ResultDelivered(index) if outcome:
+            return HasResult(index)
+        case _:
+            return Always() if outcome else NEVER
+
+
 def awaited_conditions(condition: bytes) -> list[Condition]:
     """Return the leaves of an encoded condition for which a phase may have to wait."""
     try:
@@ -35,6 +60,8 @@ def awaited_conditions(condition: bytes) -> list[Condition]:
 
 def waits_for_condition(phase: PhaseDefinition) -> bool:
     """Return True if the phase can be certified long after its start, on a state that it has only then seen."""
-    return phase.options.trigger_mode is TriggerMode.SOURCE or bool(
-        awaited_conditions(phase.trigger_condition)
+    return (
+        phase.options.trigger_mode is TriggerMode.SOURCE
+        or wait_of(phase) is not None
+        or bool(awaited_conditions(phase.trigger_condition))
     )

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from hourglass.workflow.conditions.stored_waits import ended_wait_of, wait_of
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import chain_events, evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode
@@ -31,5 +32,7 @@ def can_run_speculatively(phase: PhaseDefinition, results: Iterable[tuple[PhaseI
         return False
     if not phase.trigger_condition:
         return True
+    if wait_of(phase) is not None or ended_wait_of(phase) is not None:
+        return False
     condition = decode(phase.trigger_condition, phase.dependencies)
     return evaluate_from_results(condition, results) is True and not chain_events(condition)

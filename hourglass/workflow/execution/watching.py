@@ -4,6 +4,7 @@ A definition does not record a `watch` function, and a rollback has no source. T
 """
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_conditions import (
     BlockThreshold,
     Condition,
@@ -14,7 +15,6 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TimeThreshold,
     leaves_of,
 )
-from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.series import alarm_plan_of
@@ -65,6 +65,6 @@ def _leaves(phase: PhaseDefinition) -> list[Condition]:
     if phase.phase_type is not PhaseType.CONDITIONAL or phase.options.trigger_mode is TriggerMode.SOURCE:
         return []
     try:
-        return list(leaves_of(decode(phase.trigger_condition, phase.dependencies)))
+        return list(leaves_of(decode_whole_condition(phase)))
     except DefinitionError:
         return []

@@ -22,6 +22,7 @@ from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.stake_tolerance import ManipulationMethod, stake_tolerance
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     AnyOf,
@@ -332,7 +333,7 @@ def _warn_unchecked_results(
 
 
 def _is_added_by_compiler(phase: Phase[Any]) -> bool:
-    return phase._returns is not None or phase._stated.test is not None
+    return phase._returns is not None or phase._awaits is not None or phase._stated.test is not None
 
 
 def _warn_ignored_gates(
@@ -365,9 +366,7 @@ def _guaranteed_results(phase: Phase[Any], phase_definition: PhaseDefinition) ->
     runs_code_first = phase.when is not None or phase.watch is not None
     if not phase_definition.trigger_condition or (runs_code_first and phase._branch is None):
         return found
-    return found | _results_implied_by(
-        decode(phase_definition.trigger_condition, phase_definition.dependencies)
-    )
+    return found | _results_implied_by(decode(phase.trigger_condition, phase_definition.dependencies))
 
 
 def _results_implied_by(condition: Condition) -> frozenset[PhaseIndex]:
@@ -483,7 +482,7 @@ def _warn_unwatched_approvals(phase: Phase[Any], phase_definition: PhaseDefiniti
 def leaf_conditions(phase: PhaseDefinition) -> Iterator[Condition]:
     """Yield the leaves of the phase's trigger condition, if it has one."""
     if phase.trigger_condition:
-        yield from leaves_of(decode(phase.trigger_condition, phase.dependencies))
+        yield from leaves_of(decode_whole_condition(phase))
 
 
 SAMPLE_CALL = Call(ZERO_ADDRESS, bytes(4))

@@ -18,7 +18,7 @@ from hourglass.extensions.services.rules.common import (
 )
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProgress, Progress
-from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.state import PhaseStatus
@@ -219,7 +219,7 @@ def _awaits_condition(run: Run, definition: PhaseDefinition) -> bool:
     if not definition.trigger_condition:
         return False
     try:
-        condition = decode(definition.trigger_condition, definition.dependencies)
+        condition = decode_whole_condition(definition)
     except DefinitionError:
         return False  # Anyone can register a malformed condition, which never holds.
     results = [

@@ -7,8 +7,8 @@ renderers escape them.
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from hourglass.workflow.conditions.stored_waits import WaitForm, decode_whole_condition, wait_of
 from hourglass.workflow.conditions.trigger_conditions import describe_condition
-from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
@@ -128,9 +128,12 @@ def _ticks_label(phase: PhaseDefinition) -> str:
 
 def _condition_labels(phase: PhaseDefinition) -> Iterator[str]:
     checker = "a source" if phase.options.trigger_mode is TriggerMode.SOURCE else "its operators"
-    condition = describe_condition(decode(phase.trigger_condition, phase.dependencies))
+    condition = describe_condition(decode_whole_condition(phase))
     yield f"when {condition[:1].lower()}{condition[1:]}, checked by {checker}"
-    if phase.options.skip_if_unmet:
+    if (wait := wait_of(phase)) is not None and wait.form is not WaitForm.OPEN_ENDED:
+        outcome = "False" if wait.form is WaitForm.BOOL else "skipped"
+        yield f"{outcome} after {format_duration(wait.window_s)}"
+    elif phase.options.skip_if_unmet:
         yield "otherwise skipped"
 
 

@@ -1,0 +1,167 @@
+"""Compiles a branch that waits, so that only a certified result can skip it. This applies from the rules 2 on.
+
+A `Phase` keeps the whole condition and the timeout that its author gave it. Only its definition differs:
+
+    Awaited                                 The definition has
+    times, blocks and owed calls            the wait in the branch's metadata, without an end
+    other deliveries, for a plain number    the same with a window, after which the result is a placeholder
+    anything else                           a `bool` phase that waits, and a branch that tests its result
+"""
+
+from dataclasses import replace
+from typing import Any
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.authored_phase import BranchWait, Phase
+from hourglass.workflow.authoring.decisions import build_bool_phase, returned_true
+from hourglass.workflow.authoring.earlier_events import awaited_events
+from hourglass.workflow.authoring.function_values import DEFAULT_TIMEOUT_S
+from hourglass.workflow.authoring.phase_lists import Phases, stored_condition, with_fallbacks
+from hourglass.workflow.authoring.requirements import known_condition
+from hourglass.workflow.authoring.triggers import number_range
+from hourglass.workflow.conditions.forms import conjuncts, join_all
+from hourglass.workflow.conditions.stored_waits import EndedWait, StoredWait, WaitForm
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    Always,
+    AnyOf,
+    BlockThreshold,
+    Condition,
+    ResultDelivered,
+    TimeThreshold,
+    TriggerError,
+)
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.conditions.waiting import assuming_waits, is_left_to_operators
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, SKIPPABLE_MARKER, PhaseDefinition
+from hourglass.workflow.handler.context import Context
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.streams.actions import OWED
+from hourglass.workflow.validation import MAX_TIMEOUT_S
+
+SUFFIX = "_wait"
+CERTIFICATION_S = 300
+"""The time between the end of a wait's window and its deadline, in which operators certify that it has passed."""
+MAX_READ_AGE_S = 300
+"""The age up to which a branch reads the block in which its wait ended. Endpoints soon prune older state."""
+
+
+def add_wait(phase: Phase[Any], earlier: Phases) -> list[Phase[Any]]:
+    """Return a branch with the form of its wait, after the phase that waits for it, if it needs one."""
+    if phase._branch is None or not is_left_to_operators(phase._branch.own):
+        return [phase]
+    awaited = _awaited_part(known_condition(phase))
+    if phase.when is None and _must_come(awaited, earlier):
+        return [replace(phase, _wait=BranchWait(WaitForm.OPEN_ENDED))]
+    if phase.when is None and _can_have_placeholder(phase, awaited):
+        return [replace(phase, _wait=BranchWait(WaitForm.PLACEHOLDER))]
+
+    async def has_held(_ctx: Context) -> bool:
+        return True  # Agents sign without running it, because their slashing protection relies on this value.
+
+    waiter = build_bool_phase(phase, has_held, SUFFIX)
+    on_failure = "continue" if phase.settings.on_failure == "continue" else "fail"
+    waiter = replace(
+        waiter,
+        settings=replace(waiter.settings, on_failure=on_failure, run_if_skipped=True),
+        trigger_condition=_encode_gates(phase),
+        _awaits=known_condition(phase),
+    )
+    wait = BranchWait(WaitForm.BOOL, waiter.index)
+    return [waiter, replace(phase, index=PhaseIndex(phase.index + 1), _wait=wait)]
+
+
+def find_waiting_branch(phase: Phase[Any], phases: Phases) -> Phase[Any]:
+    """Return the branch for which the compiler has added this phase to wait, or else the phase itself."""
+    return phase if phase._awaits is None else phases[phase.index + 1]
+
+
+def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phases) -> PhaseDefinition:
+    """Return a phase's definition without a condition that the state machine cannot decide. Raises DefinitionError."""
+    primary = _find_primary(phase, phases)
+    if primary is not phase and phase._wait is not None and phase._wait.form is not WaitForm.OPEN_ENDED:
+        raise DefinitionError(
+            f"phase {phase.name!r}: a branch that waits cannot be the fallback of {primary.name!r}: write it with "
+            "`conditional`."
+        )
+    if primary._wait is not None and (index := primary._wait.waiter) is not None:
+        # The state machine requires a fallback to have the dependencies of its phase.
+        compiled = replace(compiled, dependencies=tuple(dict.fromkeys((*compiled.dependencies, index))))
+    branch = find_waiting_branch(phase, phases)
+    if (wait := branch._wait) is None:
+        return compiled
+    if branch is phase and wait.waiter is not None:
+        return _after_wait(compiled, branch, phases[wait.waiter])
+    window_s = 0 if wait.form is WaitForm.OPEN_ENDED else branch.settings.timeout_s
+    marks = StoredWait(wait.form, _awaited_part(stored_condition(branch)), window_s).encode()
+    if wait.form is WaitForm.PLACEHOLDER:
+        marks += SKIPPABLE_MARKER
+    if branch is not phase and EARLIER_EVENTS_MARKER in branch.metadata:
+        marks += EARLIER_EVENTS_MARKER
+    # An invalid timeout must stay invalid, so that `validate` reports it.
+    margin_s = min(CERTIFICATION_S, max(0, MAX_TIMEOUT_S - window_s)) if window_s > 0 else 0
+    return replace(
+        compiled,
+        timeout_s=branch.settings.timeout_s + margin_s,
+        trigger_condition=_encode_gates(branch),
+        metadata=compiled.metadata + marks,
+    )
+
+
+def _after_wait(compiled: PhaseDefinition, branch: Phase[Any], waiter: Phase[bool]) -> PhaseDefinition:
+    # A call's age counts from the block that its handler reads, so that block must leave time for the delivery.
+    max_age_s = min(MAX_READ_AGE_S, (branch.settings.calls_expire_s or 2 * MAX_READ_AGE_S) // 2)
+    ended = EndedWait(waiter.index, max_age_s, may_have_event=bool(awaited_events(branch)))
+    return replace(
+        compiled,
+        timeout_s=DEFAULT_TIMEOUT_S,
+        trigger_condition=encode(returned_true(waiter)),
+        metadata=compiled.metadata + ended.encode(),
+    )
+
+
+def _find_primary(phase: Phase[Any], phases: Phases) -> Phase[Any]:
+    """Return the first phase of the chain of fallbacks to which this one belongs."""
+    chains = (with_fallbacks(other, phases) for other in phases if other.settings.on_failure != "fail")
+    return max((chain for chain in chains if phase in chain), key=len, default=[phase])[0]
+
+
+def _awaited_part(condition: Condition | None) -> Condition:
+    return join_all(filter(is_left_to_operators, conjuncts(condition)))
+
+
+def _encode_gates(branch: Phase[Any]) -> bytes:
+    """Return the tests of results without which the branch's wait cannot end."""
+    try:
+        return encode(assuming_waits(known_condition(branch) or Always(), True))
+    except TriggerError as error:
+        raise DefinitionError(f"phase {branch.name!r}: {error.detail}", error.rule) from error
+
+
+def _must_come(condition: Condition, earlier: Phases) -> bool:
+    """Return True if the condition comes to hold sooner or later, unless earlier results rule it out."""
+    match condition:
+        case AllOf(parts) | AnyOf(parts):
+            return all(_must_come(part, earlier) for part in parts)
+        case ResultDelivered(index):
+            producers = with_fallbacks(earlier[index], earlier) if index < len(earlier) else []
+            return bool(producers) and all(each.settings.calls_expire_s == OWED for each in producers)
+        case _:
+            return isinstance(condition, TimeThreshold | BlockThreshold) or not is_left_to_operators(
+                condition
+            )
+
+
+def _can_have_placeholder(branch: Phase[Any], awaited: Condition) -> bool:
+    """Return True if the branch needs no phase to wait for it, which would cost a certificate.
+
+    The chain dates a delivery, so a restarted operator can sign the handler's own value. No consumer would get the
+    placeholder, and the state machine can tell it from a number.
+    """
+    settings = branch.settings
+    return (
+        all(isinstance(part, ResultDelivered) and part.chain_id is None for part in conjuncts(awaited))
+        and number_range(branch.result_type) is not None
+        and not (settings.consumer or settings.remote_consumers)
+        and settings.on_failure == "fail"
+    )
