@@ -28,6 +28,7 @@ ADDED_BY: dict[Rules, tuple[str, ...]] = {
         "A comparison that cannot hold as written raises an error, instead of certifying the wrong branch.",
         "With a new forwarder, a timer's call expires 5 minutes after its phase's timeout, instead of 30.",
         "`simulate` and `omit_failing` treat a token call that returns false as failed.",
+        "In a monitor's response, `calls_expire` counts from the alarm, instead of from the phase's start.",
         "An observation is skipped with the branch that it follows.",
         "A branch needs the phases in its `after`, even if its condition tests them in `any_of`.",
         "In a branch, a test of a phase without a result is neither true nor false, so other tests can decide.",

@@ -30,6 +30,7 @@ from hourglass.workflow.phase_arguments import Duration, parse_seconds
 from hourglass.workflow.rules import Rules
 from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.actions import CALL, CALLS, MAX_LIFETIME_S, MIN_LIFETIME_S, OWED, CallTerms
+from hourglass.workflow.streams.alarms import Found, decode_found
 
 CALL_DELIVERY_TIME_S = 300
 """The time in which a result's calls must be delivered on the source chain after their phase's timeout."""
@@ -92,7 +93,22 @@ def add_call_terms(phase: Phase[Any], context: Context, calls: bytes) -> bytes:
     # Any other phase reads the block in which it starts, which a speculative signature cannot name.
     waits = lifetime_s != OWED and (phase.trigger_mode is TriggerMode.SOURCE or _awaited(phase))
     is_dated = waits or read_dependency_of(phase.metadata) is not None
-    return CallTerms(lifetime_s, context.reader.time if is_dated and context.reader else 0).encode() + calls
+    if is_dated:
+        return CallTerms(lifetime_s, context.reader.time if context.reader else 0).encode() + calls
+    return CallTerms(lifetime_s, 0 if lifetime_s == OWED else _alarm_time(phase, context)).encode() + calls
+
+
+def _alarm_time(phase: Phase[Any], context: Context) -> int:
+    """Return the time of the alarm to which the phase responds, or 0 if it also waits for other phases.
+
+    An alarm can be mined long after its tick, and only then does the phase start.
+    """
+    after = phase.settings.after
+    streams = [each for each in after if isinstance(each, Phase) and each.result_type.python_type is Found]
+    if not phase._is_dated_by_alarm or len(streams) < len(after):
+        return 0
+    results = (context.results.get(stream.index) for stream in streams)
+    return max((decode_found(result).time for result in results if result), default=0)
 
 
 def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:

@@ -1,0 +1,57 @@
+"""The calls of a monitor's response expire from the time of its alarm."""
+
+import pytest
+
+from agent.performers.python_worker import encode_result
+from hourglass import Call, Context, Workflow, contract, found
+from hourglass.testing.handlers import context_for
+from hourglass.workflow.rules import Rules, pin_rules
+from hourglass.workflow.streams.actions import split_terms
+from hourglass.workflow.streams.alarms import Found
+
+VAULT = contract("0x" + "11" * 20, abi="function pause();")
+ALARM_AT = 1_790_000_000
+
+
+async def date_of_response(rules, decorator="conditional", calls_expire="10m", follows_loss=False):
+    pin_rules(rules)
+    try:
+        monitor = Workflow("monitor", operator_set=1, threshold="66.67%")
+
+        @monitor.continuous(interval="6s", until=True, tolerance="exact", depth=3)
+        async def is_short(ctx: Context) -> bool:
+            return True
+
+        @monitor.conditional(when=found(is_short))
+        async def loss(ctx: Context) -> int:
+            return 1
+
+        async def pause(ctx: Context) -> Call:
+            return VAULT.pause()
+
+        options = {"deliver_to": "0x" + "f0" * 20, "calls_expire": calls_expire}
+        options |= {"after": [is_short, loss]} if follows_loss else {}
+        if decorator == "when":
+            response = monitor.when(found(is_short), **options)(pause)
+        else:
+            response = monitor.conditional(when=found(is_short), **options)(pause)
+    finally:
+        pin_rules(None)
+    results = {is_short: Found(True, ALARM_AT)} | ({loss: 1} if follows_loss else {})
+    encoded = await encode_result(response, context_for(response, results=results), VAULT.pause(), False)
+    return split_terms(encoded)[0].read_at
+
+
+@pytest.mark.parametrize("decorator", ["conditional", "when"])
+async def test_a_response_is_dated_by_its_alarm(decorator):
+    assert await date_of_response(Rules.CHECKED, decorator) == ALARM_AT
+
+
+@pytest.mark.parametrize("rules", [Rules.AS_PUBLISHED, Rules.UNSTATED])
+async def test_earlier_rules_keep_the_phases_start(rules):
+    assert await date_of_response(rules) == 0
+
+
+@pytest.mark.parametrize("options", [{"calls_expire": "never"}, {"follows_loss": True}])
+async def test_owed_calls_and_later_phases_are_not_dated_by_the_alarm(options):
+    assert await date_of_response(Rules.CHECKED, **options) == 0
