@@ -412,7 +412,7 @@ def load_instalments(payment):
 @pytest.mark.parametrize("payment", ["built", "looked_up"])
 def test_one_log_cannot_end_two_waits_whose_code_does_not_name_its_event(payment):
     phases = load_instalments(payment).flow.compile().phases
-    assert [EARLIER_EVENTS_MARKER in phase.metadata for phase in phases[-2:]] == [True, False]
+    assert [EARLIER_EVENTS_MARKER in phase.metadata for phase in phases[-4::2]] == [True, False]
 
 
 async def test_a_wait_for_an_event_that_the_compiler_did_not_know_of_raises_an_error():
@@ -483,7 +483,8 @@ def test_a_join_after_found_of_a_list_and_its_opposite_does_not_load():
 def test_a_method_that_returns_a_wait_is_a_wait(rules):
     with following(rules):
         flow = load("act = when(lambda ctx: eth.due(ctx), timeout='5m')", "int", HOLDERS).flow
-        assert [phase.name for phase in flow.compile().phases] == ["n", "act"]
+        waiters = ["act_wait"] if rules >= Rules.CHECKED else []
+        assert [phase.name for phase in flow.compile().phases] == ["n", *waiters, "act"]
         assert not flow._is_corrected
 
 

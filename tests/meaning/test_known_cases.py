@@ -179,7 +179,7 @@ async def test_operators_run_the_phases_that_python_would(rules, kind, phases, e
 
 
 async def check_paths(flow, expected):
-    written = [phase for phase in flow.phases[1:] if not phase.name.endswith("_condition")]
+    written = [phase for phase in flow.phases[1:] if not phase.name.endswith(("_condition", "_wait"))]
     async with memory_network(flow, weights=(1,)) as network:
         for number, names in expected.items():
             execution = await network.execute(b"%d" % number)
@@ -400,7 +400,7 @@ def test_a_project_without_rules_is_warned_of_what_it_lacks(build, rule):
 @on_virtual_time
 async def test_a_wait_sees_an_answer_that_came_before_it_began_and_a_second_wait_needs_another(latest_rules):
     flow = build_request()
-    *_, answer, second_answer = flow.phases
+    *_, answer, _, second_answer = flow.phases
     consumers = {FORWARDER: lambda _: network.log(ORACLE, ORACLE.Answered, 7)}
     async with memory_network(flow, consumers=consumers) as network:
         execution = await network.execute()
@@ -493,7 +493,7 @@ async def test_the_guide_acts_on_an_approval_or_else_after_an_hour(latest_rules,
             await asyncio.sleep(60)
             network.ledger.advance(1_800)
             await asyncio.sleep(60)
-            assert network.status(execution, guide.approved.index) is PhaseStatus.ACTIVE
+            assert network.status(execution, guide.release.index - 1) is PhaseStatus.ACTIVE
             state["approved"] = approved_after_s is not None
             network.ledger.advance(12 if state["approved"] else 1_801)
         await network.ended(execution)
@@ -525,7 +525,7 @@ async def test_the_guide_acts_on_an_approval_or_else_after_an_hour(latest_rules,
 )
 def test_a_wait_sees_earlier_events_unless_one_could_end_two_waits(latest_rules, first, sees_earlier):
     flow = load(f"{first}; last = when(PAID, after=[first], timeout=60)").flow
-    assert flow.compile().phases[-1].metadata.endswith(EARLIER_EVENTS_MARKER) == sees_earlier
+    assert (EARLIER_EVENTS_MARKER in flow.compile().phases[-2].metadata) == sees_earlier
 
 
 @pytest.mark.parametrize(

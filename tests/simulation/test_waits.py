@@ -1,4 +1,4 @@
-"""Branches that wait, on production nodes that reboot. Operators have committed to the judge."""
+"""Branches that wait, on production nodes that reboot."""
 
 import asyncio
 
@@ -88,7 +88,7 @@ def test_the_alternative_runs_once_the_time_has_passed_and_a_later_event_does_no
 
 
 def test_operators_that_may_have_signed_true_sign_false_only_in_the_next_attempt():
-    run = simulate(review(timeout="6m"), 820, reboot_two_in_turn, **LAUNCH)
+    run = simulate(review(timeout="6m"), 820, reboot_two_in_turn, confirmations=2)
     assert (results(run), attempts(run)) == ({"pay_wait": False, "reject": True}, [2, 0, 1])
 
 
@@ -101,7 +101,7 @@ def test_an_outage_over_the_deadline_does_not_change_how_a_wait_ends(approved_at
     async def script(run):
         await asyncio.gather(lose_the_quorum(run, 40, 330), at(approved_at, approve, run))
 
-    run = simulate(review(lambda ctx: APPROVED, timeout="1m"), 520, script, **LAUNCH)
+    run = simulate(review(lambda ctx: APPROVED, timeout="1m"), 520, script, confirmations=2)
     assert (results(run).keys(), attempts(run)[0]) == (expected, 2)
     if "pay" in expected:
         amount, blocks_later = results(run)["pay"]

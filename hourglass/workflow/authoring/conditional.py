@@ -97,7 +97,7 @@ class ConditionalPhases(PhaseGraph):
             look_every: The interval between operators' checks, from 1 second to 1 hour and within the timeout. By
                 default they check every 2 to 15 seconds.
             skip_if_unmet: Skip the phase instead of failing it if the condition does not hold by the deadline.
-                `found` implies True.
+                `found` implies True. If only operators can check the condition, their outage skips the phase too.
             metadata: Up to 1,024 bytes to store in the phase's on-chain definition.
             **common: The other phase options listed under `Workflow`.
 

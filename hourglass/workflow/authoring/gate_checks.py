@@ -119,7 +119,7 @@ def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rule
 
 
 def _find_foreign_tests(phase: Phase[Any]) -> Iterator[Fault]:
-    for test in (phase.when, *leaves_of(phase._stated.written)):
+    for test in (phase.when, phase._stated.test, *leaves_of(phase._stated.written)):
         if isinstance(test, RESULT_TESTS) and test.workflow not in ("", phase.workflow):
             text = f"phase {phase.name!r}: {describe_foreign_test(test.workflow)}"
             yield Fault(phase, "foreign_phase", text, is_new=True)

@@ -364,7 +364,8 @@ def found(phase: PhaseReference[Any] | int) -> Condition | NonEmptyResult:
     `skip_if_unmet` or `timeout`.
 
     For a stream with `until=True`, an `int` or a `bool`, the state machine decides at once. Only operators can check
-    a list, a string or bytes: that condition cannot be combined with others, and skips its phase at the deadline.
+    a list, a string or bytes, so that condition cannot be combined with others. With `rules: 2`, a branch then gets a
+    `bool` phase for the test. Any other phase is skipped at its deadline.
 
     Args:
         phase: An earlier phase, or the index of a stream with `until=True`.

@@ -7,9 +7,10 @@ from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.earlier_events import awaited_events, find_rival_wait, list_ancestors
 from hourglass.workflow.authoring.gate_checks import find_faults
 from hourglass.workflow.authoring.gates import follows_guarded_phase
-from hourglass.workflow.authoring.phase_lists import resolve_phases
+from hourglass.workflow.authoring.phase_lists import resolve_phases, stored_condition
 from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.review.definition_warnings import Finding, Severity
@@ -32,6 +33,7 @@ def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
             ("observes_after_skip", _warn_of_observation(phase, workflow)),
             ("always_has_result", _warn_of_needless_check(phase, workflow)),
             ("misses_early_event", _warn_of_early_event(phase, workflow)),
+            ("skipped_by_outage", _warn_of_silent_skip(phase, workflow)),
         ):
             yield from (Finding(Severity.WARNING, rule, text, phase.index) for text in texts)
 
@@ -69,6 +71,35 @@ def _warn_of_needless_check(phase: Phase[Any], workflow: Workflow) -> Iterator[s
                 f"`ctx.has_result({name})` is always true in its condition, because `after` skips it with {name!r}. To "
                 "act on that skip, remove the phase from `after`, or use `otherwise`."
             )
+
+
+def _warn_of_silent_skip(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
+    """Warn about a phase that its deadline skips, although operators may only have been unable to sign."""
+    is_checked_by_operators = phase.trigger_mode is TriggerMode.OPERATORS and is_left_to_operators(
+        stored_condition(phase)
+    )
+    if not phase.skip_if_unmet or phase._wait is not None or not is_checked_by_operators:
+        return
+    risk = "Its deadline skips it even if its condition holds, for example when the operators are down or have rebooted"
+    if phase._branch is not None and phase._branch.own is not None:
+        yield f"{risk}. {ADOPTION}, with which only a certified result skips a branch."
+        return
+    affected = (
+        other
+        for other in workflow.phases
+        if other is phase or phase in list_ancestors(other, workflow.phases)
+    )
+    delivering = next(
+        (other for other in affected if other.settings.consumer or other.settings.remote_consumers), None
+    )
+    if delivering is not None:
+        rules = (
+            "" if workflow._rules >= Rules.CHECKED else f" and `rules: {LATEST_RULES:d}` in hourglass.yaml"
+        )
+        yield (
+            f"{risk}, and the delivery of {delivering.name!r} depends on it. Write it as a branch, with "
+            f"`@workflow.when(…)`{rules}. For a watched value or approvals, remove `skip_if_unmet`."
+        )
 
 
 def _warn_of_early_event(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
