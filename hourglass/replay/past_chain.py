@@ -60,8 +60,8 @@ class HistoricalChain:
             waits = TimedWaits(
                 self.chain, handlers, replace(identity, confirmations=0), SearchCache(AlwaysDelivered())
             )
-            if isinstance(ended := await waits.evaluate(past_code), ConditionMet):
-                met = ended
+            if isinstance(outcome := await waits.evaluate(past_code), ConditionMet):
+                met = outcome
             else:
                 met = await reconstruct_condition_met(past_code, self.chain, handlers, identity)
         point = await read_point_of(code.request.slot, past_evidence, self.chain, met.held_since, 0)

@@ -186,7 +186,7 @@ class Requirements:
             is_placeholder_if_unmet=phase._gate is not None,
             returns=phase._returns,
             is_computed=phase.when is not None,
-            wait=phase._wait and phase._wait.form,
-            waiter=phase._wait and phase._wait.waiter,
+            wait=phase._wait.form if phase._wait else None,
+            waiter=phase._wait.waiter if phase._wait else None,
             awaits=phase._awaits,
         )
