@@ -202,7 +202,7 @@ def _build_node(
 
     account, metrics = sender.account, AggregatorMetrics()
     turns, accusations = (
-        LeaderRotation(account.address, config.pace.to_timing_config()),
+        LeaderRotation(account.address, config.pace.to_timing_config(bool(config.chain.send_rpc_url))),
         EvidenceStore(config.evidence),
     )
     source = PhaseSource(chain, turns, initiators=contracts.initiators)

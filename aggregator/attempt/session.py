@@ -370,6 +370,9 @@ class PhaseSession:
         if self.tick_tracker is None or tick == WHOLE_PHASE:
             # Count the time that this node already waited as a backup, during which the leaders could have submitted.
             passed_s = max(0.0, self.terms.delay_s - (now - collection.opened_at))
+            if self.tick_tracker is not None or self.pace.sends_privately:
+                # No leader could submit a series before its last tick, and a simulation shows no private transaction.
+                passed_s = 0.0
             turns_s = self._rotation_position() * self._leader_turn_s
             self._submit_at = now + max(turns_s / MIN_BACKUP_WAIT_DIVISOR, turns_s - passed_s)
             return effects
