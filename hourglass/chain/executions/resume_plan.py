@@ -150,11 +150,14 @@ class ResumePlan:
         definition = self.workflow.definition
         return bool({definition.phases[index].name, primary_name(definition, index)} & set(self.barred))
 
+    def list_sources(self) -> list[PastExecution]:
+        """Return the executions from which results are kept."""
+        return list({result.key[0]: result.execution for result in self.kept.values()}.values())
+
     def list_foreign_executions(self) -> list[PastExecution]:
         """Return the executions of other definitions from which results are kept."""
-        sources = {result.key[0]: result.execution for result in self.kept.values()}
         own = self.workflow.definition_hash
-        return [each for each in sources.values() if each.workflow.definition_hash != own]
+        return [each for each in self.list_sources() if each.workflow.definition_hash != own]
 
     def list_ruled_out(self) -> list[PhaseIndex]:
         """Return the other phases that cannot run, because the kept results make their conditions false."""

@@ -4,17 +4,22 @@ Operators apply these rules before they sign, so that no key can repeat an actio
 `workflow retry` apply them to predict the operators' verdict.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow, versions_back_from
-from hourglass.chain.executions.past_consumers import DeliveryRecords, PastConsumers, find_forwarders
+from hourglass.chain.executions.past_consumers import (
+    DeliveryRecords,
+    PastConsumers,
+    find_forwarders,
+    read_earliest_start,
+)
 from hourglass.chain.executions.past_trust import find_untrusted, may_accept, read_policy
 from hourglass.chain.executions.results import read_final_phases, read_phase_result
-from hourglass.chain.executions.resume_plan import Objection as Objection
 from hourglass.chain.executions.resume_plan import (
+    BY_HAND,
     PastExecution,
     PastResult,
     ResultKey,
@@ -24,6 +29,7 @@ from hourglass.chain.executions.resume_plan import (
     primary_name,
     primary_of,
 )
+from hourglass.chain.executions.resume_plan import Objection as Objection
 from hourglass.chain.executions.retries import MAX_VERSIONS, VersionPhase, find_remotely_consumed
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
@@ -33,11 +39,15 @@ from hourglass.workflow.call_marks import is_marked, returns_calls
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.recovery import MAX_AUTOMATIC_RESUMES
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
 
 MAX_CACHED = 128
 """Maximum number of retries whose plan is cached. A plan holds the results of all earlier executions."""
+
+Versions = Mapping[WorkflowId, RegisteredWorkflow]
+Consumers = Mapping[VersionPhase, set[Address]]
+Places = Sequence[tuple[VersionPhase, PastResult]]
 
 
 class ResumeAccounts(DeliveryRecords, Protocol):
@@ -135,9 +145,15 @@ class Resumes:
         if isinstance(resume, Objection):
             return resume
         versions = [each async for each in versions_back_from(self.chain, version, MAX_VERSIONS)]
+        places = list_places(resume.executions, versions, resume.plan)
+        # Any consumer may act on what is decided from a kept result.
+        phases = _list_phases(versions) if resume.plan.kept else [phase for phase, _ in places]
+        by_id = {each.workflow_id: each for each in versions}
+        consumers = await self._consumers.find(by_id, list(dict.fromkeys(phases)))
         return (
-            await self._object_to_consumers(resume, versions)
-            or await self._object_to_definitions(resume, versions, head)
+            await self._object_to_consumers(resume.plan, places, by_id, consumers)
+            or await self._object_to_definitions(resume, consumers, head)
+            or await self._object_to_withdrawn(resume.plan, by_id, consumers)
             or await self._object_to_undelivered(resume.plan, head)
             or resume
         )
@@ -202,14 +218,10 @@ class Resumes:
         return await self.accounts.is_delivered_at(phase, number, head)
 
     async def _object_to_consumers(
-        self, resume: Resume, versions: Sequence[RegisteredWorkflow]
+        self, plan: ResumePlan, places: Places, by_id: Versions, consumers: Consumers
     ) -> Objection | None:
         """Object if a consumer could act on a phase's result a second time. Only a forwarder ignores an empty one."""
-        places = list_places(resume.executions, versions, resume.plan)
-        phases = list(dict.fromkeys(phase for phase, _ in places))
-        by_id = {each.workflow_id: each for each in versions}
-        consumers = await self._consumers.find(by_id, phases)
-        forwarders = await find_forwarders(self.chain, sorted(set[Address]().union(*consumers.values())))
+        forwarders = await find_forwarders(self.chain, _list_accounts(consumers))
         for phase, result in places:
             if phase not in consumers:
                 continue
@@ -218,7 +230,7 @@ class Resumes:
             if (result.signed and is_own) or not set() < consumers[phase] <= forwarders:
                 return _consumed_objection(result)
         served = {result.name for phase, result in places if phase in consumers}
-        if unserved := set(resume.plan.expired) - served:
+        if unserved := set(plan.expired) - served:
             # Its forwarder may use a `Deliveries` contract that this node does not read.
             return Objection(
                 f"Phase {min(unserved)!r} has had no consumer that shows its calls as undelivered."
@@ -226,18 +238,12 @@ class Resumes:
         return None
 
     async def _object_to_definitions(
-        self, resume: Resume, versions: Sequence[RegisteredWorkflow], head: Block
+        self, resume: Resume, consumers: Consumers, head: Block
     ) -> Objection | None:
         """Object if results are kept from a definition that the policy of any consumer, past or present, rejects."""
         if not (foreign := resume.plan.list_foreign_executions()):
             return None
-        phases = [
-            (version.workflow_id, PhaseIndex(index))
-            for version in versions
-            for index in range(len(version.definition.phases))
-        ]
-        consumers = await self._consumers.find({each.workflow_id: each for each in versions}, phases)
-        accounts = sorted(set[Address]().union(*consumers.values()))
+        accounts = _list_accounts(consumers)
         policies = {
             policy for account in accounts if (policy := await read_policy(self.chain, account, head))
         }
@@ -246,6 +252,27 @@ class Resumes:
             untrusted = await find_untrusted(self.chain, policy, foreign, head)
             if untrusted and await may_accept(self.chain, policy, schedule, own, head):
                 return untrusted_objection(untrusted, policy)
+        return None
+
+    async def _object_to_withdrawn(
+        self, plan: ResumePlan, by_id: Versions, consumers: Consumers
+    ) -> Objection | None:
+        """Object if results would be kept from an execution that a guard's stop or `ignoreEarlier` has withdrawn."""
+        for source in plan.list_sources():
+            own = {
+                phase: each
+                for phase, each in consumers.items()
+                if by_id[phase[0]].version <= source.workflow.version
+            }
+            earliest = await read_earliest_start(
+                self.chain, self.accounts.deliveries_address, _list_accounts(own)
+            )
+            if source.view.started_at < earliest:
+                return Objection(
+                    f"{source.label} has results to keep, but a guard's stop or a consumer's `ignoreEarlier` has "
+                    "withdrawn them.",
+                    remedy=f"If it has no calls, publish a new release, which keeps nothing. Otherwise: {BY_HAND}",
+                )
         return None
 
     async def _object_to_undelivered(self, plan: ResumePlan, head: Block) -> Objection | None:
@@ -328,6 +355,18 @@ def untrusted_objection(execution: PastExecution, policy: Address) -> Objection:
         f"{execution.label} has results to keep, but policy {policy} has not trusted its definition "
         f"0x{execution.workflow.definition_hash.hex()}, or has revoked it."
     )
+
+
+def _list_phases(versions: Iterable[RegisteredWorkflow]) -> list[VersionPhase]:
+    return [
+        (version.workflow_id, PhaseIndex(index))
+        for version in versions
+        for index in range(len(version.definition.phases))
+    ]
+
+
+def _list_accounts(consumers: Consumers) -> list[Address]:
+    return sorted(set[Address]().union(*consumers.values()))
 
 
 def _recognize_calls(executions: Iterable[PastExecution]) -> Callable[[PastResult], bool]:

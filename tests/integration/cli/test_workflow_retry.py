@@ -53,6 +53,7 @@ from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.past_consumers import SETUP_S
 from hourglass.chain.executions.resume_plan import RetryStart, plan_resume
 from hourglass.chain.executions.resuming import read_past_execution
@@ -76,7 +77,9 @@ from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     MAX_OWED_AGE_S,
     PHASE_COMPLETED_TOPIC,
+    AwaitedResult,
     StartingEvent,
+    UpstreamTrust,
     encode_event_payload,
 )
 from messages.types import ReportRequest
@@ -433,6 +436,44 @@ async def test_the_creators_key_cannot_pass_results_of_an_untrusted_definition_t
     ):
         assert (await check_destination_policy(plan, 10, forwarder, chains)).reason is reason
     assert await check_destination_policy(plan, 10, DESK, {10: OtherChain(office.chain)}) is None
+
+
+@pytest.mark.parametrize("is_trusted", [True, False])
+async def test_an_upstream_policy_judges_the_definition_whose_results_a_retry_keeps(
+    newcomer, rules_2, is_trusted
+):
+    service, insurer = await Service.deploy(newcomer, claims().compile()), newcomer.insurer
+    office, chain = service.office, service.office.chain
+    office.forwarder = ZERO_ADDRESS  # Only the downstream workflow names the policy.
+    failed, event = await break_off(office, claims(timeout="1m" if is_trusted else "2m"))
+    await service.release(claims(timeout="3m"))
+    retry = await insurer.retry(failed, event)
+    assert "close" in await office.run(retry)
+    me, trust = insurer.world.admin.address, UpstreamTrust(service.policy, None)
+    origin = AwaitedResult("cover", "close").event(me, chain.state_machine, trust).topics[3:]
+    result = StartingEvent(
+        chain.state_machine, bytes(32), 0, (PHASE_COMPLETED_TOPIC, retry, (3).to_bytes(32), *origin), b""
+    )
+    objection = await Authorization(chain, insurer.accounts).find_unauthorized_upstream(me, result)
+    assert objection is None if is_trusted else "continues an execution" in str(objection)
+
+
+@pytest.mark.parametrize("withdrawal", ["guard", "ignoreEarlier"])
+async def test_a_resume_does_not_revive_results_that_a_stop_has_withdrawn(newcomer, rules_2, withdrawal):
+    service = await Service.deploy(newcomer, claims().compile())
+    failed, event = await break_off(office := service.office, claims(), "pay")
+    guard = Address.parse(newcomer.settings["guard"])
+    calls = [(office.forwarder, "ResultForwarder", withdrawal)]
+    for to, contract, function in (
+        [(guard, "Guard", "stop"), (guard, "Guard", "resume")] if withdrawal == "guard" else calls
+    ):
+        await office.world.send(CallContract(to, load_contract(contract).encode_call(function)))
+    await office.world.advance(2)
+    assert "has withdrawn them" in await newcomer.refusal(failed)
+    assert await office.run(await newcomer.insurer.retry(failed, event, AGGREGATOR)) == {}
+    await service.release(claims(timeout="2m"))
+    await office.run(await newcomer.retry(failed))
+    assert await service.count_calls() == 2
 
 
 async def test_a_retry_waits_for_a_pending_call_and_makes_it_again_once_it_has_expired(newcomer, rules_2):

@@ -96,6 +96,8 @@ class Office:
     workflows: dict[bytes, Workflow] = field(default_factory=dict)
     pending: list[tuple[ExecutionId, int, bytes]] = field(default_factory=list)
     """The results that wait for their delivery."""
+    delivered_remotely: set[ExecutionId] = field(default_factory=set)
+    """The executions whose results a destination chain has received."""
 
     def __post_init__(self) -> None:
         self.world, self.chain, self._responses = self.insurer.world, self.insurer.world.chain, _Responses()
@@ -104,12 +106,22 @@ class Office:
         self.signer.record_heartbeat(1)
         handlers = Handlers(DirectPerformer(self.workflows), 5)
         connections = Connections(
-            self.chain, self._responses, self.signer, handlers, initiators=self.insurer.accounts
+            self.chain,
+            self._responses,
+            self.signer,
+            handlers,
+            destination_chains=self,
+            initiators=self.insurer.accounts,
         )
         me = Identity(
             MEMBER.operator, self.chain.chain_id, self.chain.state_machine, deliveries=self.insurer.deliveries
         )
         self.io = NodeIO(me, connections, lambda *_: None)
+
+    async def is_delivered(
+        self, _chain_id: int, _workflow: bytes, execution: ExecutionId, _index: int
+    ) -> bool:
+        return execution in self.delivered_remotely
 
     async def publish(self, workflow: Workflow) -> None:
         definition = workflow.compile()

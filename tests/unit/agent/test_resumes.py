@@ -24,7 +24,7 @@ from support.chain.resumes import (
 )
 from support.chain.retries import CONSUMER, PAYOUT, RAINFALL, UNLISTED
 
-from hourglass import Call, Context, Workflow, found, not_
+from hourglass import Call, Consumer, Context, Workflow, delivered, found, not_
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
@@ -276,6 +276,23 @@ async def test_a_resume_waits_for_a_kept_call_that_a_later_phase_awaits(office):
     await office.run(retry, delivers=False)
     await office.deliver()
     assert office.effects == {"pay": 1, "close": 1}
+
+
+async def test_a_wait_for_another_chain_ends_only_with_the_delivery_of_the_original_calls(office):
+    flow, terms = new_workflow(), OWED | {"deliver_to": Consumer(FORWARDER, chain_id=10)}
+
+    @flow.immediate(**terms)
+    async def pay(ctx: Context) -> Call:
+        return Call(DESK, SELECTOR, chain_id=10)
+
+    flow.when(delivered(pay, chain_id=10), name="close", **OWED)(calling("close"))
+    failed, event = await break_off(office, flow)
+    retry = await office.insurer.retry(failed, event)
+    await office.world.send(await office.world.build_result_submission(retry, 0, await office.sign(retry, 0)))
+    office.delivered_remotely.add(retry)
+    assert await office.sign(retry, 1) is None
+    office.delivered_remotely.add(failed)
+    assert await office.sign(retry, 1)
 
 
 async def test_only_the_owner_reruns_a_call_that_has_expired_undelivered(office):
