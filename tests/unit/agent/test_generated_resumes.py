@@ -153,7 +153,7 @@ async def play(seed: int, seen: Counter[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    "count", [15, pytest.param(1_000, marks=[pytest.mark.soak, pytest.mark.timeout(3_600)])]
+    "count", [25, pytest.param(1_000, marks=[pytest.mark.soak, pytest.mark.timeout(3_600)])]
 )
 @pytest.mark.parametrize("rules", [Rules.CHECKED, Rules.UNSTATED])
 async def test_no_call_acts_twice_or_beside_its_alternative(rules: Rules, count: int) -> None:

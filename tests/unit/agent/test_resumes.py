@@ -285,7 +285,7 @@ async def test_a_wait_for_another_chain_ends_only_with_the_delivery_of_the_origi
     async def pay(ctx: Context) -> Call:
         return Call(DESK, SELECTOR, chain_id=10)
 
-    flow.when(delivered(pay, chain_id=10), name="close", **OWED)(calling("close"))
+    flow.when(delivered(pay, 10), name="close", **OWED)(calling("close"))
     failed, event = await break_off(office, flow)
     retry = await office.insurer.retry(failed, event)
     await office.world.send(await office.world.build_result_submission(retry, 0, await office.sign(retry, 0)))
