@@ -19,6 +19,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.own_verifier import build_refresh_call, set_members
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
 from hourglass.workflow.identifiers import Address, ChainId, to_address
 from life.launch import BLOCK_S, OPERATOR_SET, STALENESS_S
@@ -136,7 +137,8 @@ class Chain:
 
     def list_aggregators(self, addresses):
         self.change_state(aggregators=addresses)
-        self.emit(self.ledger.home.state_machine, "AggregatorsSet(address[])", list(addresses))
+        topics, data = (keccak(b"AggregatorsSet(address[])"),), abi.encode(["address[]"], [list(addresses)])
+        self._logs.append((False, (self.ledger.home.state_machine, topics, data)))
 
     def set_models(self, changed):
         self.change_state(models={**self.state.models, **changed})
