@@ -333,10 +333,15 @@ class Keeper(UntilKeeper):
 
 
 class Monitor(Watcher):
-    """The vault's owner repairs and resumes it at once. Some thieves return the funds in every second block."""
+    """The vault's owner repairs and resumes it at once. Some thieves return the funds in every second block.
+
+    Each of their withdrawals is a new alarm, which the manual exempts from the backoff. Such a thief keeps the funds
+    five minutes after the first alarm, so that the backoff is judged from then on.
+    """
 
     template, action, within_s, busy_day = ("security-monitor",), "a pause", 3 * MINUTE, 3
-    is_flapping = False
+    flaps_until = new_alarms = 0
+    FLAPPING_S = 5 * MINUTE
 
     def deploy(self):
         _, subscription, _ = self.project.contracts["Guard"]
@@ -357,11 +362,23 @@ class Monitor(Watcher):
 
     def demand(self, random):
         if not self.works or self.works[-1].done_at < now() - 10 * MINUTE:
-            self.is_flapping = random.random() < 0.3
+            self.flaps_until = inf if random.random() < 0.3 else 0
             super().demand(random)
 
+    def on_block(self, block):
+        time, events = self.chain.time_of(block), (logged.event for logged in block.events)
+        has_response = any(isinstance(each, PhaseCompleted) and each.phase_index for each in events)
+        if has_response and self.outstanding and time < self.flaps_until + MINUTE:
+            self.new_alarms += self.flaps_until < inf
+            self.flaps_until = min(self.flaps_until, time + self.FLAPPING_S)
+            self.target.forget_futile_calls()
+        super().on_block(block)
+
+    def most_starts(self, seconds):
+        return super().most_starts(seconds) + self.new_alarms
+
     def contracts_at(self, block):
-        is_hidden = self.is_flapping and block.header.number % 2
+        is_hidden = self.chain.time_of(block) < self.flaps_until and block.header.number % 2
         balance = 0 if self.is_needed_at(block) and not is_hidden else 10**20
         return {self.code.VAULT: {"paused()(bool)": False, "owed()(uint256)": 10**20, "balance": balance}}
 

@@ -65,7 +65,10 @@ class Target:
             service.unwanted.append((time, what))
         self._stale = [each for each in self._stale if each.what != what]
         if not self.is_ineffective:
-            self._futile_at = []
+            self.forget_futile_calls()
+
+    def forget_futile_calls(self):
+        self._futile_at = []
 
     def _record_futile(self, time):
         self._futile_at.append(time)

@@ -115,7 +115,7 @@ def test_the_markets_survive_one_slow_source_of_three():
 def test_monitor_detects_a_shortfall_in_every_second_block():
     async def script(world):
         await demand(world)
-        world.service.is_flapping = True
+        world.service.flaps_until = inf
 
     assert count_on_time(run("security-monitor", script, 2 * MINUTE, lag=1, operators=5)) == 1
 
