@@ -44,6 +44,8 @@ def build_test(branch: Phase[Any], function: When, earlier: Phases, rules: Rules
     """Return a phase that runs the author's function, which must return a bool."""
 
     async def test(ctx: Context) -> bool:
+        if isinstance(function, NonEmptyResult):
+            return function(ctx) == Always()
         stated = await run_function(function, branch, earlier, ctx, rules)
         condition = read_condition(stated, branch, True, earlier)
         if (holds := evaluate_from_results(condition, ctx.results.items())) is None:

@@ -1,0 +1,178 @@
+"""The definitions and warnings of branches that wait, and how their ends are told."""
+
+import asyncio
+
+import pytest
+from meaning.comparison import following
+from meaning.test_known_cases import FORWARDER, ORACLE, load
+from simulation.injected.stage import Stage
+from simulation.test_replay import replayed, verdicts
+from simulation.virtual_http import on_virtual_time_with_http
+from support.waiting import on_virtual_time
+
+from hourglass import Context, Workflow, chain_event, found
+from hourglass.errors import DefinitionError
+from hourglass.replay.findings import ReplayVerdict
+from hourglass.testing.network import memory_network
+from hourglass.workflow.conditions.stored_waits import WaitForm, is_open_ended_wait, wait_of
+from hourglass.workflow.conditions.waiting import awaited_conditions
+from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
+from hourglass.workflow.rules import Rules
+
+CALLS = f"""
+@flow.immediate(timeout='1m', deliver_to={FORWARDER!r}, calls_expire='never')
+async def owed(ctx: Context) -> Call: ...
+@flow.immediate(timeout='1m', deliver_to={FORWARDER!r}, calls_expire='5m')
+async def expiring(ctx: Context) -> Call: ...
+"""
+DELIVERS = f"deliver_to={FORWARDER!r}"
+
+
+@pytest.fixture(autouse=True)
+def _rules_2():
+    with following(Rules.CHECKED):
+        yield
+
+
+def compile_phases(phases):
+    return {phase.name: phase for phase in load(phases, helpers=CALLS).flow.compile().phases}
+
+
+@pytest.mark.parametrize(
+    ("condition", "form"),
+    [
+        ("at_time(5)", WaitForm.OPEN_ENDED),
+        ("all_of(n > 5, any_of(at_block(5), delivered(owed)))", WaitForm.OPEN_ENDED),
+        ("delivered(expiring)", WaitForm.PLACEHOLDER),
+        (f"delivered(expiring), {DELIVERS}", WaitForm.BOOL),
+        ("any_of(delivered(owed), delivered(expiring))", WaitForm.BOOL),
+        ("lambda ctx: delivered(owed)", WaitForm.BOOL),
+        ("not_(at_time(5))", WaitForm.BOOL),
+        ("any_of(n > 5, PAID)", WaitForm.BOOL),
+        (f"call_returns_true({FORWARDER!r}, 'isDue()')", WaitForm.BOOL),
+    ],
+)
+def test_the_state_machine_can_decide_every_stored_condition(condition, form):
+    phases = compile_phases(f"act = when({condition}, timeout='1h')")
+    waiting = phases["act_wait" if form is WaitForm.BOOL else "act"]
+    assert not any(awaited_conditions(phase.trigger_condition) for phase in phases.values())
+    assert (wait_of(waiting).form, is_open_ended_wait(waiting)) == (form, form is WaitForm.OPEN_ENDED)
+    assert waiting.timeout_s == (3_600 if form is WaitForm.OPEN_ENDED else 3_900)
+    assert len(phases) == (5 if form is WaitForm.BOOL else 4)
+
+
+def test_the_longest_timeout_still_loads_and_a_longer_one_does_not():
+    assert compile_phases("act = when(PAID, timeout='7d')")["act_wait"].timeout_s == 7 * 86_400
+    with pytest.raises(DefinitionError, match="its timeout is"):
+        compile_phases("act = when(PAID, timeout='8d')")
+
+
+@pytest.mark.parametrize(
+    ("phases", "attempts"),
+    [
+        ("act = when(n > 5)", {"n": 1, "owed": 3, "expiring": 1, "act": 3}),
+        ("act = when(lambda ctx: ctx.result(n) > 5)", {"act_condition": 3, "act": 3}),
+        ("act = when(PAID, timeout=60, attempts=2)", {"act_wait": 2, "act": 2}),
+        ("act = when(n > 5, attempts=1)", {"act": 1}),
+        (
+            "a = immediate(after=[expiring], timeout=60); b = immediate(after=[a], timeout=60)",
+            {"a": 3, "b": 3},
+        ),
+        ("act = immediate(after=[expiring], timeout=60, attempts=1)", {"act": 1}),
+        ("act = conditional(when=delivered(expiring), timeout=60)", {"act": 1}),
+    ],
+)
+def test_phases_that_an_outage_must_not_end_have_three_attempts_unless_they_state_some(phases, attempts):
+    compiled = compile_phases(phases)
+    assert {name: compiled[name].options.effective_max_attempts for name in attempts} == attempts
+
+
+def test_a_project_without_rules_keeps_one_attempt_and_its_stored_wait():
+    with following(Rules.UNSTATED):
+        phases = compile_phases("act = when(PAID, timeout=60)")
+    assert {phase.options.max_attempts for phase in phases.values()} == {0}
+    assert (list(phases)[3:], bool(awaited_conditions(phases["act"].trigger_condition))) == (["act"], True)
+
+
+def test_a_fallback_replaces_the_handler_of_a_branch_that_waits():
+    phases = compile_phases("act = when(PAID, timeout=60, on_failure='spare'); spare = immediate(timeout=60)")
+    assert (phases["act"].fallback, phases["spare"].dependencies) == (5, (3,))
+
+
+@pytest.mark.parametrize(
+    ("phases", "remedy"),
+    [
+        ("a = when(delivered(owed), timeout=60); b = otherwise(a)", "from a function"),
+        ("a = immediate(timeout=60, on_failure='b'); b = when(PAID, timeout=60)", "with `conditional`"),
+    ],
+)
+def test_a_wait_that_could_not_end_as_written_is_refused(phases, remedy):
+    with pytest.raises(DefinitionError, match=remedy):
+        compile_phases(phases)
+
+
+def test_a_placeholder_cannot_start_another_workflow():
+    module = load("act = when(delivered(expiring), timeout=60)", helpers=CALLS)
+    with pytest.raises(DefinitionError, match="placeholder"):
+        Workflow("next").after(module.flow, module.act)
+
+
+SKIPPABLE = "act = conditional(when=PAID, timeout=60, skip_if_unmet=True)"
+
+
+@pytest.mark.parametrize(
+    ("rules", "phases", "remedy"),
+    [
+        (Rules.UNSTATED, "act = when(PAID, timeout=60)", "Write `rules: 2`"),
+        (Rules.UNSTATED, "act = when(n > 5)", None),
+        (Rules.CHECKED, f"act = when(PAID, timeout=60, {DELIVERS})", None),
+        (Rules.CHECKED, SKIPPABLE, None),
+        (Rules.CHECKED, f"{SKIPPABLE}; pay = when(act > 5, {DELIVERS})", "Write it as a branch"),
+    ],
+)
+def test_validate_warns_where_an_outage_can_skip_a_phase(rules, phases, remedy):
+    with following(rules):
+        findings = find_meaning_warnings(load(phases).flow)
+        texts = [finding.text for finding in findings if finding.rule == "skipped_by_outage"]
+    assert [remedy in text for text in texts] == ([True] if remedy else [])
+
+
+@pytest.mark.parametrize(("payload", "ran"), [(b"ab", "act"), (b"", "rest")])
+@on_virtual_time
+async def test_found_of_a_list_is_decided_without_a_deadline_and_can_have_an_alternative(payload, ran):
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.immediate(timeout="1m")
+    async def late(ctx: Context) -> list[int]:
+        return list(ctx.payload)
+
+    @flow.when(found(late))
+    async def act(ctx: Context) -> int:
+        return len(ctx.result(late))
+
+    @flow.otherwise(act)
+    async def rest(ctx: Context) -> int:
+        return 2
+
+    async with memory_network(flow, weights=(1,)) as network:
+        assert await network.result(await network.execute(payload), {"act": act, "rest": rest}[ran]) == 2
+
+
+@on_virtual_time_with_http
+async def test_why_and_a_replay_tell_that_the_time_of_a_wait_has_passed():
+    flow = Workflow("flow", operator_set=1, threshold="66.67%")
+
+    @flow.when(chain_event(ORACLE, ORACLE.Answered), timeout="1h")
+    async def answer(ctx: Context) -> int:
+        return 1
+
+    async with memory_network(flow, weights=(1,)) as network:
+        execution = await network.execute()
+        await asyncio.sleep(5)
+        waiting = await Stage(network).why(execution)
+        assert ("has logged" in waiting.sentence, "for at most 1h" in waiting.sentence) == (True, True)
+        network.ledger.advance(3_620)
+        await network.ended(execution)
+        assert "1h passed before" in (await Stage(network).why(execution)).sentence
+        (attempt,) = await replayed(network, execution)
+        assert set(verdicts(attempt).values()) == {ReplayVerdict.EXACT}

@@ -1,0 +1,245 @@
+"""A wait with a window, on a chain with blocks of 12 s whose block 100 starts the first attempt."""
+
+import asyncio
+from dataclasses import dataclass, replace
+from types import SimpleNamespace
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+from support import samples
+from support.nodes.duty_driver import Operator
+from support.nodes.mergeable_journal import MergeableMemoryJournal
+
+from agent.conditions.event_search import SearchCache
+from agent.conditions.timed_waits import evaluate_with_wait
+from agent.handlers import Invocation
+from agent.rules.checks import ChainSnapshot, Rejection
+from agent.signer.signer import Signer
+from hourglass import all_of, any_of, at_time, call_returns_true, chain_event, not_
+from hourglass.certificate.digests import inputs_hash
+from hourglass.chain.port import ChainLog
+from hourglass.errors import ChainError, SignerError
+from hourglass.reasons import Reason
+from hourglass.workflow.conditions.forms import NEVER
+from hourglass.workflow.conditions.stored_waits import (
+    WAIT_MARKER,
+    EndedWait,
+    StoredWait,
+    WaitForm,
+    wait_of,
+)
+from hourglass.workflow.conditions.trigger_conditions import Always, DynamicCondition
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.encoding.value_codecs import BOOL
+from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.speculation import can_run_speculatively
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phases import PhaseType
+
+START, FIRST, LAST = samples.STARTED_AT, 100, 400
+CONFIRMATIONS = 2
+MARKET = Address(b"\x3a" * 20)
+EVENT, CALL = chain_event(MARKET, "Approved()"), call_returns_true(MARKET, "approved()(bool)")
+WAITER = samples.phase(
+    PhaseType.CONDITIONAL,
+    trigger_condition=encode(Always()),
+    metadata=StoredWait(WaitForm.BOOL, DynamicCondition(), 12 * (LAST - FIRST)).encode(),
+)
+
+
+def time_of(block):
+    return START + 12 * (block - FIRST)
+
+
+@dataclass
+class Market:
+    """An endpoint that keeps the state of 128 blocks."""
+
+    latest: int
+    logged_in: int | None = None
+    approved_in: int | None = None
+    state_machine = samples.MACHINE
+
+    def clock(self):
+        return time_of(self.latest)
+
+    async def block(self, number):
+        return SimpleNamespace(number=number, timestamp=time_of(number))
+
+    async def head(self):
+        return await self.block(self.latest)
+
+    async def logs_matching(self, emitter, topics, first, last):
+        is_logged = self.logged_in is not None and first <= self.logged_in <= last
+        return [ChainLog(self.logged_in, MARKET, EVENT.topics, b"")] if is_logged else []
+
+    async def call_at_block(self, to, data, block):
+        if block.number < self.latest - 128:
+            raise ChainError(Reason.ENDPOINT_REFUSED, "missing trie node")
+        return BOOL.encode(self.approved_in is not None and block.number >= self.approved_in)
+
+    async def execution(self, execution_id):
+        return SimpleNamespace(started_at=START)
+
+    async def execution_events(self, execution_id, first, last):
+        started = PhaseStarted(execution_id, 0, 1, samples.SET, 0, 0, b"")
+        return [SimpleNamespace(block=FIRST, event=started)] if first <= FIRST <= last else []
+
+    async def phase(self, execution_id, index):
+        return view_of(self, FIRST, 1)
+
+
+def view_of(chain, started_block, attempt):
+    return samples.view(
+        PhaseType.CONDITIONAL,
+        attempt=attempt,
+        started_block=started_block,
+        started_at=time_of(started_block),
+        deadline=time_of(started_block + LAST - FIRST) + 300,
+        block=chain.latest,
+        as_of=time_of(chain.latest),
+        inputs_hash=inputs_hash(samples.PAYLOAD, ()),
+    )
+
+
+def evaluate(condition, chain, started_block=FIRST, attempt=1, phase=WAITER):
+    async def compute_condition(code):
+        assert (code.read_point.at.block, code.snapshot.view.deadline) == (FIRST, time_of(LAST))
+        return condition
+
+    async def watch(_code): ...
+
+    snapshot = ChainSnapshot(view_of(chain, started_block, attempt), samples.TABLE, phase, phases=(WAITER,))
+    request = samples.request()
+    request = replace(request, slot=request.slot._replace(phase_index=0, attempt=attempt))
+    code = Invocation(request, snapshot, samples.OPERATORS[0])
+    handlers = SimpleNamespace(compute_condition=compute_condition, watch=watch)
+    identity = SimpleNamespace(confirmations=CONFIRMATIONS, deliveries=None)
+    return snapshot, asyncio.run(evaluate_with_wait(code, chain, handlers, identity, SearchCache()))
+
+
+def result_of(*arguments):
+    _, outcome = evaluate(*arguments)
+    return outcome.reason if isinstance(outcome, Rejection) else BOOL.decode(outcome.result)
+
+
+@pytest.mark.parametrize(
+    ("condition", "chain", "expected"),
+    [
+        (EVENT, Market(201, logged_in=200), Reason.CONDITION_UNMET),
+        (EVENT, Market(202, logged_in=200), True),
+        (EVENT, Market(LAST + 2), Reason.CONDITION_UNMET),
+        (EVENT, Market(LAST + 3), False),
+        (EVENT, Market(LAST + 9, logged_in=LAST), True),
+        (EVENT, Market(LAST + 9, logged_in=LAST + 1), False),
+        (CALL, Market(LAST + 9, approved_in=LAST), True),
+        (CALL, Market(LAST + 9, approved_in=LAST + 1), False),
+        (at_time(time_of(LAST)), Market(LAST + 9), True),
+        (at_time(time_of(LAST) + 1), Market(LAST + 9), False),
+        (NEVER, Market(200), Reason.CONDITION_UNMET),
+    ],
+)
+def test_only_the_confirmed_blocks_of_the_window_count(condition, chain, expected):
+    assert result_of(condition, chain) is expected
+
+
+@pytest.mark.parametrize(
+    ("condition", "facts", "expected"),
+    [
+        (EVENT, {"logged_in": LAST}, True),
+        (EVENT, {"logged_in": LAST + 1}, False),
+        (all_of(not_(EVENT), at_time(time_of(200))), {"logged_in": 201}, True),
+        (all_of(not_(EVENT), at_time(time_of(200))), {"logged_in": 200}, False),
+        (CALL, {"approved_in": 200}, True),
+        (CALL, {"approved_in": 5_000}, True),
+        (CALL, {"approved_in": 5_001}, False),
+    ],
+)
+def test_an_attempt_after_a_long_outage_judges_the_first_window_without_old_state(condition, facts, expected):
+    assert result_of(condition, Market(5_005, **facts), 5_000, 2) is expected
+
+
+@pytest.mark.parametrize(
+    ("condition", "facts", "attempt", "seen"),
+    [
+        (EVENT, {"logged_in": 295}, 1, (295, 295)),
+        (EVENT, {"logged_in": 295}, 2, (295, None)),
+        (EVENT, {"logged_in": 200}, 1, (200, None)),
+        (CALL, {"approved_in": 290}, 1, (None, 290)),
+        (CALL, {"approved_in": 110}, 1, (None, None)),
+        (any_of(EVENT, at_time(time_of(292))), {"logged_in": 295}, 1, (None, 292)),
+        (any_of(EVENT, at_time(time_of(296))), {"logged_in": 295}, 1, (295, 295)),
+        (any_of(EVENT, CALL), {"logged_in": 295, "approved_in": 290}, 1, (None, 290)),
+    ],
+)
+def test_the_branch_gets_the_event_and_a_recent_block_that_ended_its_wait(condition, facts, attempt, seen):
+    branch = replace(WAITER, dependencies=(0,), metadata=EndedWait(0, 300, True).encode())
+    _, met = evaluate(condition, Market(305, **facts), 300, attempt, branch)
+    assert (met.awaited and met.awaited.block, met.held_since and met.held_since.block) == seen
+    assert met.result is None
+
+
+def sign(condition, chain, restarted_in, is_committed):
+    """Return what an operator signs in the first attempt, with a journal that begins in this block."""
+    signer = Signer(MergeableMemoryJournal(), samples.operator_keys(0), lambda: time_of(restarted_in))
+    signer.check_freshness(time_of(restarted_in), 60)
+
+    def attest(unsigned):
+        try:
+            return signer.attest(unsigned)
+        except SignerError as error:
+            return Rejection(error.reason)
+
+    snapshot, outcome = evaluate(condition, chain)
+    snapshot = replace(snapshot, speculation_since=START - 600 if is_committed else None)
+    operator = Operator(snapshot, attest=attest, evaluate_condition=outcome, run_handler=b"the author's")
+    operator.receive(samples.request())
+    return operator.reason if operator.reported else BOOL.decode(operator.published[-1].result)
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+@pytest.mark.parametrize(
+    ("restarted_in", "logged_in", "expected"),
+    [
+        (300, 350, True),
+        (300, 200, True),
+        (300, None, Reason.BELOW_WATERMARK),
+        (LAST + 1, 350, Reason.BELOW_WATERMARK),
+    ],
+)
+def test_an_operator_without_its_journal_signs_only_true_and_only_if_it_restarted_within_the_window(
+    restarted_in, logged_in, expected, is_committed
+):
+    assert sign(EVENT, Market(LAST + 5, logged_in), restarted_in, is_committed) is expected
+
+
+ANSWERS = st.sampled_from([Always(), NEVER, EVENT, CALL, at_time(time_of(LAST)), not_(CALL)])
+BLOCKS = st.integers(FIRST + 2, LAST + 20) | st.integers(LAST - 8, LAST + 8)
+FORKS = st.tuples(ANSWERS, st.none() | BLOCKS, st.none() | BLOCKS)
+
+
+@given(st.lists(BLOCKS, min_size=3, max_size=3).map(sorted), FORKS, FORKS, st.booleans())
+@example([110, 200, LAST + 5], (Always(), None, None), (NEVER, None, None), False)
+@example([LAST + 3, LAST + 3, LAST + 5], (NEVER, None, None), (Always(), None, None), False)
+def test_no_code_and_no_fork_obtains_two_results_across_a_lost_journal(blocks, before, after, is_committed):
+    signed_in, lost_in, asked_in = blocks
+    first = sign(before[0], Market(signed_in, *before[1:]), FIRST - 60, is_committed)
+    second = sign(after[0], Market(asked_in, *after[1:]), lost_in, is_committed)
+    assert {first, second} != {True, False}
+
+
+def test_neither_a_wait_nor_its_branch_is_speculative():
+    branch = replace(WAITER, dependencies=(0,), metadata=EndedWait(0, 300, False).encode())
+    assert [
+        can_run_speculatively(phase, ()) for phase in (WAITER, branch, replace(WAITER, metadata=b""))
+    ] == [
+        False,
+        False,
+        True,
+    ]
+
+
+@given(st.binary(max_size=40))
+def test_a_malformed_wait_counts_as_none(fields):
+    assert wait_of(replace(WAITER, metadata=WAIT_MARKER + fields)) is None
