@@ -31,6 +31,7 @@ from hourglass.cli.app import app
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.operations.project.templates import write_project
+from hourglass.workflow.rules import LATEST_RULES, pin_rules
 
 ROOT = Path(__file__).parents[3]
 PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -78,7 +79,16 @@ def with_blocks(*marked: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("page", pages, ids=lambda page: str(page.relative_to(ROOT)))
 
 
+@pytest.fixture
+def latest_rules() -> Iterator[None]:
+    """The manual describes a new project."""
+    pin_rules(LATEST_RULES)
+    yield
+    pin_rules(None)
+
+
 @with_blocks("python")
+@pytest.mark.usefixtures("latest_rules")
 def test_the_python_of_a_page_runs_as_it_stands_there(
     page: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
