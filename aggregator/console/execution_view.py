@@ -6,6 +6,7 @@ evicted.
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Any
 
 from aggregator.console.attempt_view import AttemptView
@@ -88,6 +89,12 @@ class PhaseSection:
     gate: str = ""
     """The reason why the phase ran, waits or was skipped, such as "90 is below 97"."""
     transaction: TxHash | None = None
+
+    @property
+    def telling_attempts(self) -> tuple[AttemptView, ...]:
+        """The first attempt, and each later one whose responses differ from its predecessor's."""
+        runs = groupby(reversed(self.attempts), key=lambda attempt: (attempt.best, attempt.missing))
+        return tuple(next(attempts) for _, attempts in runs)
 
 
 @dataclass(frozen=True, slots=True)

@@ -381,8 +381,8 @@ groups:
           increase(hourglass_aggregator_schedule_events_abandoned_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} gave up an event that has no successful execution."
-          description: "The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator."
+          summary: "{{ $labels.instance }} gave up an event that still has work to do."
+          description: "No aggregator starts the event again. The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator, whose `hourglass status` shows what has become of the event, and the commands to retry or dismiss it."
 
       - alert: HourglassScheduleRunsDry
         expr: >-

@@ -397,8 +397,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a gave up an event that has no successful execution."
-              description: "The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator."
+              summary: "a gave up an event that still has work to do."
+              description: "No aggregator starts the event again. The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator, whose `hourglass status` shows what has become of the event, and the commands to retry or dismiss it."
       - {eval_time: 25m, alertname: HourglassEventAbandoned, exp_alerts: []}
 
   - name: a value beyond its bounds halts a feed

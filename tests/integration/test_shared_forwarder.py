@@ -133,6 +133,22 @@ async def test_forty_holders_are_paid_and_a_dry_claim_is_rejected_through_one_fo
     assert "OtherPhase" in await insurance.refusal(dry, "rain")
 
 
+async def test_status_simulates_a_listed_call_whose_arguments_are_all_fixed(service: Service, project: Path):
+    await asyncio.to_thread(shutil.copytree, project, service.folder, dirs_exist_ok=True)
+    edit(service, "hourglass.yaml", "$Cover.reject(uint256)", "$Cover.reject(uint256): [2]")
+    for line in ("deploy contracts", "workflow register workflow.py"):
+        await service.command(line)
+    named = read_addresses(service.folder, service.anvil.chain_id)
+    await service.world.send(
+        CallContract(named["Cover"], calldata("setAssessor(address)", service.world.admin.address))
+    )
+    assert "reject(uint256)" in (await problems(service))["call_fails"]
+    await service.world.send(
+        CallContract(named["Cover"], calldata("setAssessor(address)", named["Forwarder"]))
+    )
+    assert "call_fails" not in await problems(service)
+
+
 async def test_a_rescue_succeeds_if_an_aggregator_delivers_first(insurance, monkeypatch):
     execution, send = await insurance.certify(80, PAY, insurance.payouts(1, HOLDERS[:1])), Payer.send
 

@@ -3,7 +3,8 @@
 1. A cause that has lasted is named by its reason code, and a service with overdue work is unhealthy.
 2. Each problem has a cause that fits its reason code, or the last work failed and none has succeeded since.
 3. The last effect is the latest delivery that really happened.
-4. The money and its forecast are true (`money.py`).
+4. The account of events is complete. A problem may last for as long as an event is lost or delayed for its reason.
+5. The money and its forecast are true (`money.py`).
 
 Three gaps are stated limits:
 
@@ -18,7 +19,7 @@ from functools import partial
 from math import inf
 
 from hourglass.extensions.services.facts import OperatorPresence
-from hourglass.extensions.services.health import ServiceState
+from hourglass.extensions.services.health import EventOutcome, ServiceState
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.sources import ServiceSources
 from hourglass.operations.releases.readiness import Quorum
@@ -45,6 +46,8 @@ class Status:
     def __init__(self, world):
         self.world, self.readings, self._blind_at = world, [], set()
         self._unreported_at, self._money_faults = set(), defaultdict(list)
+        self._troubled_at = {}
+        """For each event that has been lost or delayed, the time of the reading before the first that said so."""
         chain = replace(world.chain.connect(), latency_s=0)
         self._schedules = MemorySchedules(chain)
         sources = ServiceSources(
@@ -75,6 +78,8 @@ class Status:
             self.world.log(
                 f"status: {health.state.value} {' '.join(each.detail for each in health.problems)}"
             )
+        for event in troubled_events(health):
+            self._troubled_at.setdefault(event.transaction_hash, self.readings[-1][0] if self.readings else 0)
         self.readings.append((now(), health))
         self._money_faults[now()] += money.judge_reading(self.world, health)
         if not any(each.is_online for each in self.world.aggregators):
@@ -136,6 +141,8 @@ class Status:
             *self._money_faults[time],
         ):
             yield "false status", text
+        if self.world.author.workflow.awaited and health.events and not health.events.is_complete:
+            yield "false status", "the account of events is incomplete"
 
     def _find_omissions(self, time, health):
         service, periods = self.world.service, self.world.periods
@@ -193,6 +200,8 @@ class Status:
             since = time - service.within_s - oracle.RESUME_S
             if problem.reason.code in AFTERMATH:
                 since = min(done_at, time - MINUTE - DAY * bool(service.project.workflow.awaited))
+            for event in (each for each in troubled_events(health) if each.reason is problem.reason):
+                since = min(since, self._troubled_at[event.transaction_hash] - oracle.RESUME_S)
             if not any(
                 period.start <= time
                 and since <= period.end + period.backoff_s * (period.cause in service.backed_off_by)
@@ -215,6 +224,16 @@ class Status:
             is_later = shown is not None and (shown >= time - BLOCK_S or world.service.has_empty_results)
             if shown is None or shown < done_at or (shown > done_at and not is_later):
                 yield "the last effect is not the latest delivery"
+
+
+def troubled_events(health):
+    """Return the events that are lost or delayed."""
+    entries = health.events.entries if health.events else ()
+    return [
+        each
+        for each in entries
+        if each.reason and each.outcome in (EventOutcome.LOST, EventOutcome.IN_PROGRESS)
+    ]
 
 
 def codes_of(health):

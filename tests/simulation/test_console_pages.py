@@ -195,6 +195,35 @@ def test_no_page_shows_a_failed_delivery_as_healthy(
             assert 'id="why"' not in page, "the phase itself has not failed"
 
 
+def test_the_banner_of_a_failed_phase_gives_the_reason_of_each_attempt() -> None:
+    workflow, pages, is_second = (
+        Workflow("flaky", operator_set=1, threshold="66.67%"),
+        dict[str, str](),
+        asyncio.Event(),
+    )
+
+    @workflow.immediate(timeout=60, attempts=2)
+    async def work(ctx: Context) -> int:
+        if is_second.is_set():
+            return "no number"
+        raise ValueError("the API is down")
+
+    async def script(run: Run) -> None:
+        await asyncio.sleep(30)
+        (execution,) = run.network.ledger.latest_block.state.executions
+        while run.network.ledger.latest_block.state.executions[execution].phase(0).started.attempt == 1:
+            await asyncio.sleep(1)
+        is_second.set()
+        await asyncio.sleep(150)
+        async with visit_console(run.node) as visitor:
+            pages.update(await visitor.crawl())
+
+    simulate(workflow, 0, script)
+    page = next(page for path, page in pages.items() if path.startswith("/console/executions/"))
+    banner = text_of(page.partition('id="why"')[2].partition("</section>")[0])
+    assert re.search("Attempt 1.*the API is down.*Attempt 2.*str", banner), banner
+
+
 def test_a_stream_whose_feed_nobody_pays_for_is_not_healthy() -> None:
     oracle, pages = Workflow("oracle"), dict[str, str]()
     rule = moved_by("0.5%", or_older_than="1h")

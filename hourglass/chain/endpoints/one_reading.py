@@ -50,6 +50,17 @@ async def share_response(send: Callable[[], Awaitable[Any]], method: str, *ident
     return response
 
 
+@contextmanager
+def further_budget() -> Iterator[None]:
+    """Give the block's searches a budget of their own, if the reading's other searches could leave them none."""
+    reading = current_reading.get() or Reading()
+    spent, reading.queries = reading.queries, 0
+    try:
+        yield
+    finally:
+        reading.queries += spent
+
+
 async def within_budget(ranges: AsyncIterator[T]) -> AsyncIterator[T]:
     """Yield a search's ranges, and end early if the reading's budget is spent. The caller must check the coverage."""
     reading = current_reading.get() or Reading()

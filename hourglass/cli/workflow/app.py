@@ -16,6 +16,7 @@ from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
     ExecutionPrefix,
+    OptionalExecutionPrefix,
     PhaseName,
     SkipPoliciesOption,
     WorkflowSpecArgument,
@@ -31,7 +32,7 @@ from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOption, NetworkOrNone, load_network, load_network_if_any
-from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, show_record
 from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.terminal_text import sanitize_for_terminal
@@ -461,14 +462,54 @@ async def approve(
 
 
 @app.command()
-async def cancel(context: AccountContext, execution: ExecutionPrefix) -> None:
+async def cancel(
+    context: AccountContext,
+    execution: OptionalExecutionPrefix = None,
+    dismiss: Annotated[
+        bool,
+        typer.Option(
+            "--dismiss",
+            help="Also give the execution's event up, whether or not the execution has ended. Only the workflow's "
+            "creator can.",
+        ),
+    ] = False,
+    workflow: Annotated[
+        str | None,
+        typer.Option(help="With --dismiss, the name of the workflow that --event or --lost refers to."),
+    ] = None,
+    event: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="TRANSACTION[:LOG_INDEX]",
+            help="Dismiss the event in this transaction, even if it has no execution. If the transaction has several, "
+            "add the log's index in its block. Repeatable.",
+        ),
+    ] = None,
+    lost: Annotated[bool, typer.Option("--lost", help="Dismiss all of the workflow's lost events.")] = False,
+    yes: YesOption = False,
+) -> None:
     """Cancel a running execution that your account or one of your schedules started.
 
     A schedule still starts its next occurrence. To stop that too, use `hourglass schedule pause --cancel`.
 
     Fees for phases that have not completed are credited to the payer; see `hourglass fees withdraw`. A cancelled
     insured execution gets no payout, and its fees are refunded by `hourglass cover withdraw`.
+
+    Dismiss an event before you serve it by hand. Aggregators then start it no more, and `hourglass status` does not
+    count it as lost. The command first shows which of its calls have acted, and which are certified and can still act.
+    A dismissal cannot stop those.
     """
+    if dismiss:
+        from hourglass.cli.workflow.dismiss import dismiss_events
+
+        await dismiss_events(context, execution, workflow, event or (), lost, yes)
+        return
+    if workflow or event or lost:
+        raise invalid_config_error(
+            "--workflow, --event and --lost select events to give up, so they need --dismiss."
+        )
+    if execution is None:
+        raise invalid_config_error("Name the execution to cancel. `hourglass status` lists the recent ones.")
     from hourglass.operations.cancelling import cancel_running
 
     execution_id = await resolve_and_show(execution, context.network.chain)

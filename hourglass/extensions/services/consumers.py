@@ -13,7 +13,7 @@ from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.void_results import PastDelivery, Response
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
-from hourglass.extensions.services.facts import Obstacle, Receiver, Run, Undelivered
+from hourglass.extensions.services.facts import FixedCall, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
 from hourglass.extensions.services.recent_logs import MAX_LOGS
 from hourglass.extensions.services.runs import EDGE_RUNS, MACHINE, RunReader, Start, thin_out
@@ -77,6 +77,7 @@ class ConsumerReader:
     reports: Sequence[Progress] = ()
     accounted: Set[ExecutionId] = frozenset()
     """The executions whose deliveries the account of events judges."""
+    fixed_calls: Set[FixedCall] = frozenset()
 
     @property
     def _is_source(self) -> bool:

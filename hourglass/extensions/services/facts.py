@@ -18,6 +18,16 @@ from hourglass.workflow.review.published_faults import ReleaseFault
 from hourglass.workflow.review.suspected_faults import Suspect
 
 
+class FixedCall(NamedTuple):
+    """An entry of a forwarder's list that leaves no argument open, so that it can be simulated."""
+
+    chain_id: int
+    forwarder: Address
+    target: Address
+    data: bytes
+    signature: str
+
+
 class DeclaredService(NamedTuple):
     """A workflow's name, and what its author's project says about it."""
 
@@ -32,6 +42,7 @@ class DeclaredService(NamedTuple):
     """The faults that a build of its source by release 0.9.0 or earlier has."""
     token_calls: frozenset[tuple[str, int | None, str]] = frozenset()
     """The phase's name, the chain ID and the signature of each token function that a forwarder lists."""
+    fixed_calls: frozenset[FixedCall] = frozenset()
 
 
 class Obstacle(NamedTuple):

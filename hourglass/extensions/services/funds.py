@@ -10,12 +10,11 @@ from hourglass.extensions.costs.gas_deposits import forecast_gas_deposit
 from hourglass.extensions.delivery.contracts.execution_numbers import COUNT_SLOT
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
-from hourglass.extensions.services.facts import Run
 from hourglass.extensions.services.health import ServiceFunds
 from hourglass.extensions.services.recent_logs import MAX_LOGS
 from hourglass.extensions.services.runs import MACHINE
 from hourglass.extensions.services.sources import Window, fields_of
-from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.schedules.runway import Runway, SpendingRate, measure_spending
 from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
 
@@ -43,7 +42,7 @@ async def read_vault_funds(
     creator: Address,
     schedules: Sequence[ScheduleOverview],
     renewal: RenewalAccount | None,
-    runs: Sequence[Run],
+    executions: Sequence[ExecutionId],
     installed: Sequence[Address] = (),
 ) -> AsyncIterator[ServiceFunds]:
     """Yield the ether in the source chain's vaults, schedules and renewal account. Raises ChainError."""
@@ -60,7 +59,7 @@ async def read_vault_funds(
             yield ServiceFunds(chain_id, "balance", vault, wei, True, until, is_too_early)
         elif wei:
             yield ServiceFunds(chain_id, "earlier vault", vault, wei, True)
-        escrows = [await window.view(VAULT, vault, "escrowOf", run.state.execution_id) for run in runs]
+        escrows = [await window.view(VAULT, vault, "escrowOf", each) for each in executions]
         own = (
             amount
             for payer, token, *_, amount in filter(None, escrows)

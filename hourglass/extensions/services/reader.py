@@ -53,11 +53,13 @@ from hourglass.extensions.services.verdict import judge_service
 from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.recovery import Step
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, PhaseIndex
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex
 from hourglass.workflow.schedules.terms import DAY_S, occurrences_per_day
 
 MIN_DAYS, MAX_DAYS = 7, 62
 """The days of history that are read: more than the minimum only for a long execution or a rare schedule."""
+MAX_LOCKS = 100
+"""The most running executions of events whose locked ether is read."""
 YOUNG_S, YOUNG_BLOCKS = 2 * DAY_S, 14_400
 """The age up to which a service's searches stop at the budget. Later, a daily check could otherwise never catch up."""
 
@@ -134,6 +136,8 @@ class _Survey:
     created_at: int = 0
     """The time at which the first version was registered, or 0 if unknown."""
     starts: Sequence[Start] = ()
+    running: list[ExecutionId] = field(default_factory=list)
+    """The running executions of the account's events, oldest event first."""
     payloads: Sequence[bytes] = ()
     starters: set[Address] = field(default_factory=set)
     readers: list[tuple[ReceiverReader, list[Receiver]]] = field(default_factory=list)
@@ -257,6 +261,7 @@ class _Survey:
                 self.facts, events=reading.account, event_gaps=reading.gaps, accounted=accounted
             )
             for _, history in sorted(reading.histories.items()):
+                self.running += (each.start.execution for each in history.executions if each.is_running)
                 if history.need.step is Step.START:
                     waiting.setdefault(history.schedule.address, history)
         return waiting
@@ -272,7 +277,10 @@ class _Survey:
         sources, failures = self.sources, len(self.facts.unread)
         lifetime = replace(await window.with_earlier_blocks(self.created_at), may_stop=True)
         vaults = await list_vaults(lifetime)
-        in_vaults = read_vault_funds(window, self.creator, schedules, renewal, self.facts.runs, vaults)
+        locking = dict.fromkeys(
+            (*(run.state.execution_id for run in self.facts.runs), *self.running[-MAX_LOCKS:])
+        )
+        in_vaults = read_vault_funds(window, self.creator, schedules, renewal, list(locking), vaults)
         funds = [each async for each in in_vaults]
         if sources.deliveries is not None:
             funds += await self._read_chain(window, sources.deliveries.address, latest)
@@ -323,6 +331,7 @@ class _Survey:
             self.window,
             self.facts.reports,
             self.facts.accounted,
+            self.service.fixed_calls,
         )
         receivers = await reader.read_all(
             address for chain_id, address in self.service.contracts if chain_id == window.chain.chain_id

@@ -30,6 +30,7 @@ from hourglass.extensions.delivery.contracts.forwarder import (
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.reimbursement import RAISE_MAX_GAS, Offer, Reimbursements
 from hourglass.extensions.delivery.contracts.stream_feed import read_stored_non_signers
+from hourglass.extensions.delivery.contracts.target_access import rejects_sender
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.consumers import ConsumerReader
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Retirement
@@ -147,6 +148,17 @@ class ReceiverReader(ConsumerReader):
         is_forwarder = sends_calls(self.latest.definition.phases[receiver.phase])
         if is_forwarder and (obstacle := await probe_forwarder(window, self.latest, receiver)):
             yield obstacle
+        for call in sorted(self.fixed_calls):
+            if (call.chain_id, call.forwarder) == (
+                receiver.chain_id,
+                receiver.address,
+            ) and await rejects_sender(
+                window.chain, call.forwarder, CallContract(call.target, call.data), self.latest.creator
+            ):
+                detail = (
+                    f"The call {call.signature} to {call.target} rejects the forwarder {where} as its sender."
+                )
+                yield Obstacle(Reason.CALL_FAILS, detail)
         # A pulled feed is stale whenever nobody has needed it.
         probes = [] if receiver.is_pulled else [await probe_read(window, receiver)]
         probes += [
@@ -243,6 +255,13 @@ class ReceiverReader(ConsumerReader):
             return replace(
                 receiver, obstacles=(*receiver.obstacles, Obstacle(reason, f"{detail} {min(refusals)[1]}"))
             )
+        if not offer.is_covered and await self._was_reimbursed(receiver, deposits, target):
+            reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
+            detail = (
+                f"The gas deposit paid for the latest call to {receiver.address} on chain {receiver.chain_id}, but no "
+                f"longer covers {target}."
+            )
+            return replace(receiver, obstacles=(*receiver.obstacles, Obstacle(reason, detail)))
         # An author may choose some of the aggregators, but hardly an account that has ceased to be one.
         if offer.is_covered and not set(listed).issubset(aggregators):
             receiver = replace(receiver, unlisted=tuple(each for each in aggregators if each not in listed))
@@ -250,6 +269,14 @@ class ReceiverReader(ConsumerReader):
             obstacle = await probe_idle_tick(self.window, receiver, proof, creator, sender, offer)
             return replace(receiver, obstacles=(obstacle,) if obstacle else ())
         return receiver
+
+    async def _was_reimbursed(self, receiver: Receiver, deposits: GasDeposits, target: Address) -> bool:
+        """Return True if the deposit paid for the last effect, which then shows no agreement with an aggregator."""
+        if receiver.last_effect is None:
+            return False
+        payments = await self.window.logs("GasDeposits", deposits.address, "Reimbursed", self.latest.creator)
+        own = [log for log in payments if fields_of("GasDeposits", log)["target"] == target]
+        return bool(own) and await self.window.time_of(own[-1].block) >= receiver.last_effect.at
 
     def _idle_proof(self, receiver: Receiver) -> bytes:
         own = {(run.label, receiver.phase) for run in self.runs if run.version == self.latest}

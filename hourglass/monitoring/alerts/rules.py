@@ -485,8 +485,10 @@ RULES = (
         Increase(MetricSeries("hourglass_aggregator_schedule_events_abandoned_total"), 10 * MINUTE_S) > 0,
         0,
         AlertSeverity.WARNING,
-        "{{ $labels.instance }} gave up an event that has no successful execution.",
-        "The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator.",
+        "{{ $labels.instance }} gave up an event that still has work to do.",
+        "No aggregator starts the event again. The log line `an event starts no execution` has the schedule and the "
+        "block. Tell the workflow's creator, whose `hourglass status` shows what has become of the event, and the "
+        "commands to retry or dismiss it.",
     ),
     Rule(
         "HourglassScheduleRunsDry",

@@ -5,8 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.encoding.codec import load_contract
-from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.target_access import rejects_sender
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.operations.declared.plan import Blocker
@@ -18,7 +17,7 @@ from hourglass.operations.project.settings import is_forwarder, load_project
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address
+from hourglass.workflow.identifiers import WORD_BYTES
 
 ZERO_ARGUMENTS = bytes(8 * WORD_BYTES)
 """Completes an allowed call. Zeros decode as a value of any type, and a contract ignores surplus calldata."""
@@ -44,29 +43,7 @@ async def find_unauthorized(
             continue
         with suppress(ValueError):  # the calls need more than the project's addresses
             for target, prefix in convert_allowed_calls(folder, spec[CALLS_KEY], addresses):
-                if await _rejects_sender(
-                    payer, addresses[name], CallContract(target, prefix + ZERO_ARGUMENTS)
-                ):
+                probe = CallContract(target, prefix + ZERO_ARGUMENTS)
+                if await rejects_sender(payer.chain, addresses[name], probe, payer.address):
                     call = CallNames.of_loaded(folder, payer.chain.chain_id).describe_allowed(target, prefix)
                     yield Blocker(f"{call} rejects {addresses[name]}. Its owner must authorize {name}.")
-
-
-async def _rejects_sender(payer: Payer, sender: Address, call: CallContract) -> bool:
-    """Return True if a call's error names the sender, or if another sender succeeds.
-
-    Any other revert may only mean that there is nothing to do now. An unset role belongs to the zero address.
-    """
-
-    async def read_revert(caller: Address) -> bytes | None:
-        try:
-            await payer.chain.estimate_gas(call, caller)
-        except RevertedError as error:
-            return error.data
-        return None
-
-    if (error := await read_revert(sender)) is None:
-        return False
-    if bytes(sender) in error or sender.hex().encode() in error:
-        return True
-    owner = await payer.chain.view_or_none(load_contract("Guard"), call.to, "owner")
-    return None in [await read_revert(user) for user in {ZERO_ADDRESS, payer.address, owner or ZERO_ADDRESS}]

@@ -1,8 +1,8 @@
 """Finds the services of a project, and reads their health again and again, whatever fails in between."""
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -21,7 +21,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
-from hourglass.extensions.services.facts import DeclaredService, OperatorPresence, ServiceFacts
+from hourglass.extensions.services.facts import DeclaredService, FixedCall, OperatorPresence, ServiceFacts
 from hourglass.extensions.services.health import ServiceHealth
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.sources import Destination, ServiceSources
@@ -29,9 +29,11 @@ from hourglass.extensions.services.text import with_names
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.monitoring.status_client import fetch_progress
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
 from hourglass.operations.project.call_names import CallNames
+from hourglass.operations.project.contracts import convert_allowed_calls
 from hourglass.operations.project.outlines import Outlines
-from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.settings import ContractSpec, is_forwarder, load_project
 from hourglass.operations.releases.readiness import (
     AgentNotes,
     Quorum,
@@ -46,6 +48,7 @@ from hourglass.project.contract_addresses import read_addresses
 from hourglass.records.progress import Progress, parse_progress
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId
 from hourglass.workflow.release import release_of
 
@@ -74,6 +77,15 @@ def list_declared_services(folder: Path, network: NetworkConfig) -> list[Declare
         for name, address in read_addresses(folder, chain_id).items()
         if name in names
     )
+    fixed_calls = frozenset(
+        call
+        for chain_id in every_chain
+        for call in _list_fixed_calls(
+            folder,
+            project.all_contracts if chain_id == every_chain[0] else project.destination_contracts,
+            chain_id,
+        )
+    )
     for outline in Outlines(folder).of_project():
         service = declare_service(outline.definition, outline.triggers)
         slots = {
@@ -88,9 +100,24 @@ def list_declared_services(folder: Path, network: NetworkConfig) -> list[Declare
                 contracts=contracts,
                 suspects=outline.suspects,
                 token_calls=outline.token_calls,
+                fixed_calls=fixed_calls,
             )
         )
     return services
+
+
+def _list_fixed_calls(folder: Path, specs: Mapping[str, ContractSpec], chain_id: int) -> Iterator[FixedCall]:
+    """Yield the calls of one chain's deployed forwarders that have no arguments, or only fixed ones."""
+    addresses = read_addresses(folder, chain_id)
+    for name, spec in specs.items():
+        if not (isinstance(spec, dict) and is_forwarder(spec) and name in addresses):
+            continue
+        for entry in spec[CALLS_KEY] if isinstance(spec[CALLS_KEY], list) else ():
+            with suppress(ValueError):  # The entry needs more than the project's addresses.
+                ((_, (signature, *fixed)),) = parse_allowed_calls([entry], CALLS_KEY)
+                if len(fixed) == len(parse_function_signature(signature).input_types):
+                    ((target, data),) = convert_allowed_calls(folder, [entry], addresses)
+                    yield FixedCall(chain_id, addresses[name], target, data, signature)
 
 
 def unknown_health(name: str, creator: Address | None, error: HourglassError) -> ServiceHealth:

@@ -8,6 +8,7 @@ from typing import NamedTuple, TypeVar
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.endpoints.one_reading import further_budget
 from hourglass.chain.executions.dismissals import is_dismissal
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
@@ -42,6 +43,7 @@ from hourglass.workflow.starting_event import (
 T = TypeVar("T")
 
 SCHEDULE = "EventSchedule"
+CHANGE_EVENTS = "PausedSet", "LimitsSet"
 END_EVENTS = "WorkflowCompleted", "WorkflowFailed", "WorkflowCancelled"
 MAX_SCHEDULES = MAX_ALTERNATIVES - 1
 """The most event schedules of a service that are accounted for. One query names them all, and the creator."""
@@ -59,6 +61,7 @@ class MatchedLog(NamedTuple):
 class Starter(NamedTuple):
     """The account that made a schedule start an execution."""
 
+    execution: bytes
     account: Address
     is_paid: bool
     """True if the schedule reimbursed it, as it does only for its owner and for aggregators."""
@@ -100,26 +103,32 @@ class EventMatcher:
         """Return the events of these event schedules."""
         awaited = [each.awaits for each in schedules if each.awaits]
         addresses = tuple(sorted(each.address for each in awaited))
-        started = load_contract(SCHEDULE).event_topic("Started")
         initiators = tuple(map(_as_topic, (*addresses, self.latest.creator)))
         topics = load_contract(MACHINE).event_topic("WorkflowExecutionStarted"), None, None, initiators
         starts = await self._search(self.window.chain.state_machine, topics, _decode_start)
-        starters = await self._search(addresses, (started,), _decode_starter)
         dismissals = await self._search_dismissals()
+        kinds = tuple(map(load_contract(SCHEDULE).event_topic, ("Started", *CHANGE_EVENTS)))
+        # With narrow ranges, one scan serves all of the network's contracts, but no schedule and no event's emitter.
+        with further_budget():
+            records = await self._search(addresses, (kinds,), _decode_schedule_log)
+        changes = [each for each in records if isinstance(each, ScheduleChange)]
         # Without its executions and its dismissal, an event would seem to be lost.
         first = max(self._cut_at, default=self.first)
-        periods, logs = await self._find_periods(schedules), dict[TriggerLog, MatchedLog]()
+        periods, logs = await self._find_periods(schedules, changes), dict[TriggerLog, MatchedLog]()
         live = [each for each in awaited if periods[each.address]]
         for schedule in live:
-            own = periods[schedule.address]
-            for log in await self._find_logs(schedule, own, first, searches.MAX_LOGS // len(live)):
-                period = next((each for each in own if each.contains(log.block, log.log_index)), None)
+            with further_budget():
+                own = await self._find_logs(
+                    schedule, periods[schedule.address], first, searches.MAX_LOGS // len(live)
+                )
+            for log in own:
+                period = next((each for each in periods[schedule.address] if each.contains(*log[:2])), None)
                 # A schedule and its successor overlap during a replacement.
                 if period is not None and (period.is_open or log not in logs):
                     logs[log] = MatchedLog(log, schedule, period.is_open)
         return Matches(
             group_events(sorted(logs.values(), key=lambda each: each.log[:2]), starts),
-            dict(starters),
+            {each.execution: each for each in records if isinstance(each, Starter)},
             frozenset(address for address, is_set in dict(dismissals).items() if is_set),
             max(self._cut_at, default=None),
         )
@@ -147,8 +156,10 @@ class EventMatcher:
         topics = load_contract("Deliveries").event_topic("StarterSet"), _as_topic(self.latest.creator)
         return await self._search(deliveries.address, topics, _decode_dismissal)
 
-    async def _find_periods(self, schedules: Sequence[ScheduleOverview]) -> dict[Address, list[Period]]:
-        """Return each schedule's periods that reach into the account."""
+    async def _find_periods(
+        self, schedules: Sequence[ScheduleOverview], changes: Sequence[ScheduleChange]
+    ) -> dict[Address, list[Period]]:
+        """Return each schedule's periods that reach into the account, given the changes in the account's time."""
         periods = {
             each.schedule: [Period(each.awaits.since)] if each.is_active else []
             for each in schedules
@@ -159,14 +170,18 @@ class EventMatcher:
             for each in schedules
             if each.awaits and (not each.is_active or each.awaits.since > self.first)
         }
-        if not since:
+        changed = tuple(sorted({change.schedule for change in changes}.intersection(since)))
+        if not changed:
             return periods
-        kinds = (tuple(map(load_contract(SCHEDULE).event_topic, ("PausedSet", "LimitsSet"))),)
-        changes = await self._search(tuple(sorted(since)), kinds, _decode_change)
-        changed = tuple(sorted({change.schedule for change in changes}))
+        # A change's meaning depends on those before it.
         lifetime, gaps = await self.window.with_earlier_blocks(self.window.not_before), len(self._cut_at)
-        if changed and lifetime.first < self.first:
-            changes = await self._search(changed, kinds, _decode_change, lifetime.first)
+        if lifetime.first < self.first:
+            kinds = tuple(map(load_contract(SCHEDULE).event_topic, CHANGE_EVENTS))
+            with further_budget():
+                changes = await self._search(changed, (kinds,), _decode_change, lifetime.first)
+        elif self._cut_at:
+            # The first of the known changes need not be the schedule's creation.
+            return periods
         for address in changed if not self._cut_at[gaps:] else ():
             own = [change for change in changes if change.schedule == address]
             periods[address] = [
@@ -304,9 +319,11 @@ def _decode_start(log: ChainLog) -> EventStart | None:
     )
 
 
-def _decode_starter(log: ChainLog) -> tuple[bytes, Starter]:
+def _decode_schedule_log(log: ChainLog) -> Starter | ScheduleChange:
+    if log.topics[0] != load_contract(SCHEDULE).event_topic("Started"):
+        return _decode_change(log)
     fields = fields_of(SCHEDULE, log)
-    return log.topics[2], Starter(fields["starter"], bool(fields["spent"]))
+    return Starter(log.topics[2], fields["starter"], bool(fields["spent"]))
 
 
 def _decode_dismissal(log: ChainLog) -> tuple[Address, bool] | None:

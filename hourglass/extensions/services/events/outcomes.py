@@ -202,6 +202,12 @@ def _find_overdue_phases(running: Sequence[EventExecution], now: int) -> Iterato
 def _has_acted(history: EventHistory) -> bool:
     if history.deliveries:
         return any(each.state is DeliveryState.DELIVERED for each in history.deliveries)
+    if any(
+        each.version.definition.phases[index].is_stream
+        for each in history.executions
+        for index in each.run.results
+    ):
+        return True
     # Without a consumer, whoever reads the execution most likely reads its last phase.
     return any(
         not each.consumers and _last_chain(each).intersection(each.payloads) for each in history.executions

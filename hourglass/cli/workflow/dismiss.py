@@ -1,0 +1,110 @@
+"""The option `--dismiss` of `hourglass workflow cancel`."""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from hourglass.cli.common.arguments import resolve_and_show
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import require_consent
+from hourglass.cli.common.screen import print_note, print_warning
+from hourglass.common.terminal_text import sanitize_for_terminal
+from hourglass.extensions.services.events.facts import Delivery
+from hourglass.extensions.services.rules.events import name_event
+from hourglass.operations.project.call_names import CallNames
+from hourglass.operations.services.dismissing import (
+    Dismissal,
+    EventName,
+    dismiss,
+    plan_for_events,
+    plan_for_execution,
+)
+from hourglass.records.names import Names
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.streams.actions import decode_calls, holds_calls, is_owed
+
+EVENT = re.compile(r"0x([0-9a-fA-F]{64})(?::([0-9]{1,10}))?")
+CANNOT_STOP = (
+    "A dismissal cannot stop a certified result: anyone can deliver it, and aggregators keep trying. Do not repeat "
+    "those calls by hand."
+)
+
+
+def parse_event(text: str) -> EventName:
+    """Parse a transaction's hash, with an optional log index. Raises ConfigError."""
+    if (match := EVENT.fullmatch(text)) is None:
+        raise invalid_config_error(
+            f"--event {text!r} is not a transaction's hash. Write 0x and 64 hexadecimal digits, and for one of several "
+            "events, a colon and its log index."
+        )
+    return EventName(bytes.fromhex(match[1]), None if match[2] is None else int(match[2]))
+
+
+async def dismiss_events(
+    context: Context,
+    execution: str | None,
+    workflow: str | None,
+    events: Sequence[str],
+    lost: bool,
+    yes: bool,
+) -> None:
+    """Show what the events have done, dismiss them once the user agrees, and print a row for each."""
+    names = list(map(parse_event, events))
+    if execution is not None and not (workflow or names or lost):
+        execution_id = await resolve_and_show(execution, context.network.chain)
+        plan = await plan_for_execution(payer := await context.payer(), execution_id)
+    elif execution is None and workflow and (names or lost):
+        plan = await plan_for_events(payer := await context.payer(), workflow, names, lost)
+    else:
+        raise invalid_config_error(
+            "--dismiss needs either an execution's ID, or --workflow with --event or --lost."
+        )
+    for gap in plan.gaps:
+        print_warning(gap)
+    if not plan.dismissals:
+        context.print_rows(f"No event of {plan.workflow} is known to be lost.", [])
+        return
+    labels = CallNames.of_project(payer.chain.chain_id)
+    for line in (line for dismissal in plan.dismissals for line in describe_dismissal(dismissal, labels)):
+        print_note(sanitize_for_terminal(line))
+    shown = {delivery.key for dismissal in plan.dismissals for delivery in dismissal.can_still_act}
+    if shown:
+        print_warning(CANNOT_STOP)
+    count = len(plan.dismissals)
+    require_consent("Dismiss this event?" if count == 1 else f"Dismiss these {count:,} events?", yes)
+    dismissals = await dismiss(payer, plan)
+    if any(delivery.key not in shown for dismissal in dismissals for delivery in dismissal.can_still_act):
+        print_warning(f"A further result was certified before the dismissal. {CANNOT_STOP}")
+    rows = [
+        {
+            "transaction": f"0x{each.event.transaction_hash.hex()}",
+            "log index": each.event.log_index,
+            "acted": "; ".join(_describe(delivery, labels) for delivery in each.acted),
+            "can still act": "; ".join(_describe(delivery, labels) for delivery in each.can_still_act),
+        }
+        for each in dismissals
+    ]
+    context.print_rows(f"Dismissed events of {plan.workflow}", rows)
+
+
+def describe_dismissal(dismissal: Dismissal, names: Names) -> Iterator[str]:
+    """Yield the lines that an author must read before serving an event by hand."""
+    event = dismissal.event
+    state = event.outcome.value.replace("_", " ")
+    yield f"{name_event(event)} is {state}. {names.explain(event.detail)}".strip()
+    yield from (f"  Has acted: {_describe(each, names)}" for each in dismissal.acted)
+    yield from (f"  Can still act: {_describe(each, names)}" for each in dismissal.can_still_act)
+    if dismissal.history.is_unread:
+        yield "  More of its results may have acted, or still can. Check its executions with `hourglass why`."
+    elif not (dismissal.acted or dismissal.can_still_act):
+        yield "  Nothing has acted, and no certified result awaits its delivery."
+    yield from (f"  Execution 0x{each.hex()} will be cancelled." for each in dismissal.running)
+
+
+def _describe(delivery: Delivery, names: Names) -> str:
+    result = delivery.result
+    work = (
+        names.describe_calls(decode_calls(result))
+        if holds_calls(result)
+        else f"a result for {delivery.consumer}"
+    )
+    return f"{work} (phase {delivery.name!r}, chain {delivery.chain_id}{', owed' * is_owed(result)})"

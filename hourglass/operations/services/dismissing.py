@@ -1,0 +1,192 @@
+"""Gives events up, so that no aggregator starts them again and they no longer count as lost."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.retries import trace_retries
+from hourglass.errors import ChainError, ConfigError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventHistory, TriggerLog
+from hourglass.extensions.services.events.reader import AccountReading
+from hourglass.extensions.services.health import EventOutcome, ServiceEvent
+from hourglass.operations.cancelling import cancel_if_running
+from hourglass.operations.payer import Payer
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.operations.services.monitor import open_service_reader
+from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.workflow.identifiers import ExecutionId, TxHash
+from hourglass.workflow.starting_event import decode_event_payload
+
+STATUS_ADVICE = "`hourglass status` lists the events that are lost or in progress."
+
+
+class EventName(NamedTuple):
+    """An event's transaction, and its log's index in the block if the transaction has several events."""
+
+    transaction: bytes
+    log_index: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Dismissal:
+    """An event to give up, with what it has done and can still do."""
+
+    event: ServiceEvent
+    history: EventHistory
+
+    @property
+    def running(self) -> list[ExecutionId]:
+        """The executions to cancel."""
+        return [each.start.execution for each in self.history.executions if each.is_running]
+
+    @property
+    def acted(self) -> list[Delivery]:
+        """The results that have been delivered."""
+        return [each for each in self.history.deliveries if each.state is DeliveryState.DELIVERED]
+
+    @property
+    def can_still_act(self) -> list[Delivery]:
+        """The certified results that await their delivery, which no dismissal prevents."""
+        return [each for each in self.history.deliveries if each.state is DeliveryState.PENDING]
+
+
+class DismissalPlan(NamedTuple):
+    """The events of one workflow to give up."""
+
+    workflow: str
+    dismissals: list[Dismissal]
+    gaps: tuple[str, ...]
+    """A sentence for each part of the account that could not be read."""
+
+
+async def plan_for_execution(payer: Payer, execution_id: ExecutionId) -> DismissalPlan:
+    """Plan the dismissal of an execution's event. Raises ConfigError or ChainError."""
+    version, label = await fetch_execution_workflow(payer.chain, execution_id), f"0x{execution_id.hex()}"
+    if version.creator != payer.address:
+        raise invalid_config_error(
+            f"Only {version.creator}, the workflow's creator, can dismiss its events. Use its key, or --safe."
+        )
+    view = await payer.chain.execution(execution_id)
+    if view is None or (claimed := decode_event_payload(view.payload)) is None:
+        raise invalid_config_error(f"No event started execution {label}. To cancel it, omit --dismiss.")
+    event, _ = await trace_retries(payer.chain, claimed)
+    logs = await payer.chain.transaction_logs(TxHash(event.transaction_hash))
+    if event.index >= len(logs):
+        raise unknown_name_error(
+            f"The chain lacks the event of execution {label}, so there is none to dismiss. To cancel the execution, "
+            "omit --dismiss."
+        )
+    name = EventName(event.transaction_hash, logs[event.index].log_index)
+    return await plan_for_events(payer, version.definition.name, [name])
+
+
+async def plan_for_events(
+    payer: Payer, workflow: str, names: Sequence[EventName], lost: bool = False
+) -> DismissalPlan:
+    """Plan the dismissal of these events, and with `lost` of all lost ones. Raises ConfigError or ChainError."""
+    reading = await _read_account(payer, workflow)
+    dismissals = _list_dismissals(reading)
+    chosen = [_find(dismissals, name, reading) for name in names]
+    chosen += [each for each in dismissals.values() if lost and each.event.outcome is EventOutcome.LOST]
+    return DismissalPlan(workflow, list({each.history.log: each for each in chosen}.values()), reading.gaps)
+
+
+async def dismiss(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
+    """Record the dismissals and cancel the running executions. Return the events as they then are.
+
+    Raises ConfigError or ChainError.
+    """
+    if (deliveries := await open_deliveries(payer.chain, payer.network.chain)) is None:
+        raise ConfigError(
+            Reason.CONTRACT_MISSING, "The network file has no `chain.deliveries`, which records dismissals."
+        )
+    # The record comes first, so that no aggregator starts the event again once its execution has ended.
+    for each in (each for each in plan.dismissals if not each.history.is_dismissed):
+        log = each.history.log
+        address = dismissal_address(plan.workflow, log.transaction, await _read_index(payer, each.history))
+        await payer.send(deliveries.build_set_starter_call(address), "Recording the dismissal")
+    await _cancel_running(payer, plan.dismissals)
+    if is_for_safe():
+        return plan.dismissals
+    # An execution or a result can have come since the plan.
+    dismissals = await _read_again(payer, plan)
+    if not any(each.running for each in dismissals):
+        return dismissals
+    await _cancel_running(payer, dismissals)
+    return await _read_again(payer, plan)
+
+
+async def _cancel_running(payer: Payer, dismissals: Sequence[Dismissal]) -> None:
+    for execution_id in (execution for each in dismissals for execution in each.running):
+        await cancel_if_running(payer, execution_id)
+
+
+async def _read_again(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
+    """Return the planned events as they are now. A result that was lost stays so, although it is no longer examined."""
+    current, dismissals = _list_dismissals(await _read_account(payer, plan.workflow)), []
+    for planned in plan.dismissals:
+        dismissal = current.get(planned.history.log, planned)
+        known = {each.key: each for each in planned.history.deliveries}
+        deliveries = tuple(
+            known.get(each.key, each) if each.state is DeliveryState.PENDING else each
+            for each in dismissal.history.deliveries
+        )
+        dismissals.append(replace(dismissal, history=replace(dismissal.history, deliveries=deliveries)))
+    return dismissals
+
+
+async def _read_account(payer: Payer, workflow: str) -> AccountReading:
+    async with open_service_reader(payer.chain, payer.network) as reader:
+        reading = await payer.progress.during(
+            "Reading the events", reader.read_events(payer.address, workflow)
+        )
+    if reading is None:
+        raise unknown_name_error(
+            f"{payer.address} has no event schedule for a workflow {workflow!r}. Use its creator's key, or --safe."
+        )
+    return reading
+
+
+def _list_dismissals(reading: AccountReading) -> dict[TriggerLog, Dismissal]:
+    events = {(each.block, each.log_index, each.transaction_hash): each for each in reading.account.entries}
+    return {log: Dismissal(events[log[:3]], history) for log, history in sorted(reading.histories.items())}
+
+
+def _find(dismissals: dict[TriggerLog, Dismissal], name: EventName, reading: AccountReading) -> Dismissal:
+    subject = f"Transaction 0x{name.transaction.hex()}"
+    found = [
+        dismissal
+        for log, dismissal in dismissals.items()
+        if log.transaction == name.transaction and name.log_index in (None, log.log_index)
+    ]
+    if not found:
+        place = "" if name.log_index is None else f" at log index {name.log_index}"
+        error = unknown_name_error(
+            " ".join((f"{subject} has no event{place} in the service's account.", *reading.gaps))
+        )
+        error.advice = "Run the command again, which continues the search." if reading.gaps else STATUS_ADVICE
+        raise error
+    if len(found) > 1:
+        indices = ", ".join(str(each.event.log_index) for each in found)
+        raise invalid_config_error(
+            f"{subject} has events at the log indices {indices}. Name one as --event 0x{name.transaction.hex()}:INDEX."
+        )
+    if (outcome := found[0].event.outcome) in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED):
+        state = "has acted" if outcome is EventOutcome.ACTED else "needed no action"
+        raise invalid_config_error(f"{subject} has an event that {state}, so there is nothing to dismiss.")
+    return found[0]
+
+
+async def _read_index(payer: Payer, history: EventHistory) -> int:
+    """Return the log's position in its transaction, from the receipt."""
+    log = history.log
+    positions = [
+        (each.block, each.log_index) for each in await payer.chain.transaction_logs(TxHash(log.transaction))
+    ]
+    if log[:2] not in positions:
+        raise ChainError(Reason.BLOCK_REPLACED, f"A reorg has moved transaction 0x{log.transaction.hex()}.")
+    return positions.index(log[:2])

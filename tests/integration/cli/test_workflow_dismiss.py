@@ -1,0 +1,149 @@
+"""`hourglass status` accounts for events on the real contracts, and `workflow cancel --dismiss` gives them up."""
+
+import json
+from dataclasses import replace
+
+from integration.cli.test_workflow_retry import Author, Service, author, newcomer
+from support.chain.real_safe import RealSafe
+from support.chain.resumes import EXPIRING, break_off, calling, new_workflow
+from support.chain.retries import CONSUMER, EMITTER, LIMITS, OPENED, PAY, PAYOUT, RAINFALL, cover
+from support.chain.safe_commands import SafeUser, functions
+from support.providers.loopback import serve_provider
+from support.providers.profiles import ALCHEMY_FREE, UNLIMITED
+from support.providers.provider import Provider
+
+from hourglass.chain.calls import CallContract, RegisterWorkflow
+from hourglass.chain.encoding.calldata import encode_calldata
+from hourglass.chain.endpoints import one_reading
+from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import THIRD_PARTY
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.starting_event import MAX_DATA_BYTES
+
+__all__ = ["author", "newcomer"]
+
+OUTCOMES = "acted", "not_needed", "in_progress", "lost", "dismissed"
+ANY_CONSUMER = "0x5f3560e01c6301ffc9a71460043560e01c63ffffffff1415165f5260205ff3"
+"""Code that accepts every result, and returns true only from `supportsInterface`, for all but 0xffffffff."""
+
+
+async def read_account(author: Author, *options: str):
+    ran = await author.run("status", "--check", "--workflow", "cover", *options)
+    (health,) = json.loads(ran.stdout)
+    assert health["events"]["complete"], health["problems"]
+    return [health["events"][outcome] for outcome in OUTCOMES], health["events"]["unsettled"]
+
+
+async def run_printed(author: Author, command: str, *options: str):
+    ran = await author.run(*command.split()[1:], *options)
+    assert ran.exit_code == 0, (ran.output, ran.exception)
+    return ran
+
+
+async def test_status_gives_each_event_one_outcome_and_prints_the_commands_that_dismiss_it(author: Author):
+    insurer, chain = author.insurer, author.insurer.world.chain
+    deliveries = insurer.accounts.deliveries
+    await insurer.world.send(deliveries.build_set_starter_call(insurer.schedule))
+    await author.anvil.request("anvil_setCode", str(CONSUMER), ANY_CONSUMER)
+    await insurer.complete(acted := await insurer.start(await insurer.emit()), RAINFALL, PAYOUT, b"")
+    number = await deliveries.get_execution_number(acted)
+    await insurer.world.send(deliveries.build_call("deliver", acted, PAY, number, PAYOUT))
+    await insurer.complete(await insurer.start(await insurer.emit()), RAINFALL, b"", b"")
+    await insurer.emit(bytes(MAX_DATA_BYTES + 1))
+    await insurer.emit(b"cut off by the pause")
+    await insurer.call("setPaused", True)
+    await insurer.emit(b"during the pause")
+    await insurer.call("setPaused", False)
+    failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
+    await insurer.complete(running := await insurer.start(await insurer.emit()), RAINFALL, PAYOUT)
+
+    counts, (*lost, waiting) = await read_account(author)
+    assert counts == [1, 1, 1, 3, 0]
+    assert [each["reason"] for each in lost] == ["event_too_long", "service_stopped", "quorum_not_reached"]
+    assert lost[2]["retry"] == f"hourglass workflow retry 0x{failed.hex()}"
+
+    before = await chain.head()
+    unconfirmed = await author.run(*waiting["dismiss"].split()[1:])
+    assert (unconfirmed.exit_code, "Can still act" in unconfirmed.stderr) == (2, True)
+    for execution, account, text in ((acted, None, "has acted"), (failed, THIRD_PARTY, "creator")):
+        refused = await author.run(
+            "workflow", "cancel", "--dismiss", f"0x{execution.hex()}", "-y", account=account
+        )
+        assert (refused.exception.reason, text in str(refused.exception)) == (Reason.INVALID_CONFIG, True)
+    assert await chain.head() == before
+
+    (row,) = json.loads((await run_printed(author, waiting["dismiss"], "--yes")).stdout)
+    assert (row["acted"], "'pay'" in row["can still act"]) == ("", True)
+    assert (await chain.execution(running)).status is ExecutionStatus.CANCELLED
+    await run_printed(author, lost[0]["dismiss"], "--yes")
+    assert (await read_account(author))[0] == [1, 1, 0, 2, 2]
+    await run_printed(author, "hourglass workflow cancel --dismiss --workflow cover --lost --yes")
+    assert await read_account(author) == ([1, 1, 0, 0, 4], [])
+
+    before = await chain.head()
+    await run_printed(author, lost[2]["dismiss"], "--yes")
+    assert await chain.head() == before
+    starters = json.loads((await run_printed(author, "hourglass admin starters")).stdout)
+    assert [each["starter"] for each in starters] == [str(insurer.schedule)]
+
+
+async def test_a_safe_dismisses_its_events_in_one_batch(author: Author):
+    insurer, safe = author.insurer, await RealSafe.deploy(author.anvil)
+    chain, awaited = insurer.world.chain, ChainEvent(EMITTER, (OPENED,))
+    await insurer.world.send(
+        CallContract(
+            chain.state_machine,
+            chain.machine.encode_call("authorizeWorkflowCreator", str(safe.address), True),
+        )
+    )
+    registration = encode_calldata(chain.machine, RegisterWorkflow(cover()))
+    creation = build_create_for_events_call(
+        insurer.schedules.address, safe.address, "cover", awaited, LIMITS, 10**18
+    )
+    await safe.execute([(chain.state_machine, 0, registration), (creation.to, 10**18, creation.data)])
+    events = [await insurer.emit(bytes(MAX_DATA_BYTES + 1)) for _ in range(2)]
+    user = SafeUser(safe, author.folder, {"chain": author.settings})
+    (batch,) = (await user.do("workflow", "cancel", "--dismiss", "--workflow", "cover", "--lost"))["batches"]
+    assert len(functions(batch)) == 2
+    for event in events:
+        assert await insurer.accounts.is_trusted(
+            safe.address, dismissal_address("cover", event.transaction_hash, 0)
+        )
+    assert (await read_account(author, "--creator", str(safe.address)))[0] == [0, 0, 0, 0, 2]
+
+
+async def test_a_real_forwarder_tells_a_void_call_from_one_that_has_expired_unserved(newcomer: Author):
+    workflow, insurer = new_workflow(), newcomer.insurer
+    workflow.immediate(name="pause", **EXPIRING)(calling("pause"))
+    office = (await Service.deploy(newcomer, workflow.compile())).office
+    await insurer.world.send(insurer.accounts.deliveries.build_set_starter_call(insurer.schedule))
+    await break_off(office, workflow, delivers=False)
+    assert (await read_account(newcomer))[0] == [0, 0, 1, 0, 0]
+    await insurer.world.advance(400)
+    counts, (lost,) = await read_account(newcomer)
+    assert (counts, lost["reason"]) == ([0, 0, 0, 1, 0], "call_expired")
+    await office.run(await insurer.start(await insurer.emit()))
+    assert await read_account(newcomer) == ([1, 1, 0, 0, 0], [])
+
+
+async def test_on_an_endpoint_with_narrow_ranges_the_account_is_unknown_until_further_runs_complete_it(
+    author: Author, monkeypatch
+):
+    monkeypatch.setattr(one_reading, "MAX_QUERIES", 20)
+    insurer, provider = author.insurer, Provider(replace(ALCHEMY_FREE, rate=UNLIMITED), lagging_share=0)
+    await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
+    await author.anvil.request("anvil_mine", 300, 12)
+    async with serve_provider(provider, author.anvil.rpc_url) as url:
+        author.settings["rpc_url"], accounts = url, []
+        while not (accounts and accounts[-1]["complete"]) and len(accounts) < 6:
+            (health,) = json.loads((await author.run("status", "--check", "--workflow", "cover")).stdout)
+            accounts.append(health["events"])
+            is_gap_stated = any("search for events" in each["detail"] for each in health["problems"])
+            assert is_gap_stated is not health["events"]["complete"]
+    assert [(each["complete"], each["lost"]) for each in (accounts[0], accounts[-1])] == [
+        (False, 0),
+        (True, 1),
+    ]
