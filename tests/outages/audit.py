@@ -12,8 +12,9 @@ from hourglass.reasons import Reason
 from outages.outcomes import ABANDONED
 
 LISTED_WITHIN_S = MINUTE
-OVERDUE_S = HOUR
-"""The delay of an event from which its service must not be called healthy."""
+STALLED_S = HOUR
+"""The time without progress after which an event's service must not be called healthy."""
+RETURN_S = 5 * MINUTE
 AWAITED_S = 4 * MINUTE
 """A wait of five minutes must see a delivery that follows its result within this time."""
 
@@ -29,7 +30,7 @@ class Audit:
 
     def __init__(self, world, usual_s):
         self.world, self.service, self.plan, self.usual_s = world, world.service, world.service.plan, usual_s
-        self.author_acted_at, self._findings = inf, {}
+        self.author_acted_at, self.fault_ended_at, self._findings = inf, inf, {}
 
     @property
     def findings(self) -> list[Finding]:
@@ -104,7 +105,7 @@ class Audit:
             health, at = reading.health, format_time(reading.time)
             entry, is_healthy = self.find_entry(health), health.state is ServiceState.HEALTHY
             is_open = reading.calls not in outcomes and reading.time < self.author_acted_at
-            if is_healthy and is_open and reading.time > event_at + self.usual_s + OVERDUE_S:
+            if is_healthy and is_open and self._has_stalled(reading.time):
                 self.add("healthy while a call is overdue", at)
             if entry is not None:
                 self._check_entry(entry, reading, outcomes)
@@ -115,6 +116,13 @@ class Audit:
         firing = None if self.service.false_alarms else next(firings, None)
         if firing and (later := self._acted_without_author_after(firing.at)):
             self.add("an abandoned event acted", f"{later}, after the alert of {format_time(firing.at)}")
+
+    def _has_stalled(self, time):
+        """Return True if the event has made no progress for long, unless nodes are just returning from the fault."""
+        changed_at = max(
+            (each for each, _ in self.service.changes if each <= time), default=self.service.event_at
+        )
+        return time > changed_at + STALLED_S and not 0 <= time - self.fault_ended_at < RETURN_S
 
     def _check_entry(self, entry, reading, outcomes):
         at, calls = format_time(reading.time), sorted(reading.calls)

@@ -148,7 +148,7 @@ def run_case(case, trace=None) -> Report:
         world.log(f"fault: {case.fault} for {case.length}")
         await fault.inject(world, seconds)
         world.log("the fault has ended")
-        ended_at = max(now(), event_at)
+        audit.fault_ended_at, ended_at = now(), max(now(), event_at)
         await event
         await _recover(world, audit, fault, ended_at + audit.usual_s + _allowed_delay_s(step, seconds))
         audit.check_calls()
