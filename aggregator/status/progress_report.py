@@ -117,6 +117,8 @@ def _describe_attempt(driver: SessionDriver) -> PhaseProgress:
     )
     # Operators whose endpoints lag refuse a new attempt at first.
     is_failing = is_failing and now - opened_at > MAX_SILENCE_S
+    # Nobody is polled while the timeout of a wait is held back until a delivery.
+    is_failing = is_failing and not (session.is_past_deadline and session.is_condition_unmet)
     polls = [at for response, at in answers.latest.values() if response.about == Reason.CONDITION_UNMET.code]
     return {
         "execution": "0x" + session.terms.slot.execution_id.hex(),
