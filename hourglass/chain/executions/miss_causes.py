@@ -9,7 +9,8 @@ from hourglass.chain.port import Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import is_marked
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.conditions.waiting import awaited_conditions
+from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.execution.events import (
     LoggedEvent,
     PhaseCompleted,
@@ -39,19 +40,28 @@ async def read_miss_causes(
             started.add(event.phase_index)
         if isinstance(event, PhaseStarted | PhaseCompleted | PhaseFailed | PhaseSkipped | PhaseTimedOut):
             last_events[event.phase_index] = logged
-    # An earlier release's aggregator states no cause. It gave up after failures of any kind, and that must stay so.
-    if_timed_out = MissCause.OUTAGE if is_marked(definition) else MissCause.FAILURE
-    if_skipped = MissCause.OUTAGE if is_marked(definition) else MissCause.UNMET
     causes: dict[PhaseIndex, MissCause] = {}
     for index, logged in last_events.items():
         match logged.event:
             case PhaseFailed(error=error):
                 causes[index] = MissCause.UNMET if error.startswith(RULED_OUT_ERROR) else MissCause.OUTAGE
             case PhaseTimedOut():
-                causes[index] = await read_stated_cause(chain, logged) or if_timed_out
+                causes[index] = await read_stated_cause(chain, logged) or _assume_cause(definition, index)
             case PhaseSkipped() if index in started:
-                causes[index] = await read_stated_cause(chain, logged) or if_skipped
+                causes[index] = await read_stated_cause(chain, logged) or MissCause.UNMET
     return causes
+
+
+def _assume_cause(definition: WorkflowDefinition, index: PhaseIndex) -> MissCause:
+    """Return the cause of a timeout that states none, as that of a third party or an earlier release's aggregator."""
+    if not is_marked(definition):
+        return MissCause.FAILURE  # Those aggregators gave up after misses of any kind, and that must stay so.
+    # Whoever gains from a longer wait must not get one by sending the timeout first.
+    phase = definition.phases[index]
+    is_limited_wait = phase.options.trigger_mode is TriggerMode.SOURCE or awaited_conditions(
+        phase.trigger_condition
+    )
+    return MissCause.UNMET if is_limited_wait else MissCause.OUTAGE
 
 
 async def read_stated_cause(chain: Chain, logged: LoggedEvent) -> MissCause | None:

@@ -34,7 +34,7 @@ from hourglass.workflow.starting_event import (
     max_start_delay_s,
 )
 
-MAX_RETRIES = 16
+MAX_RETRIES = 36
 """Maximum number of an event's executions with results that a retry may follow. Each costs every lookup a read.
 
 Aggregators use at most half, and leave the rest to the schedule's owner.

@@ -76,12 +76,23 @@ async def change_limits(
         current.runs if runs is None else runs,
     )
     await warn_about_new_limits(account, schedule, changed)
+    if changed.runs and not current.runs:
+        await _forget_past_events(account, schedule)
     await account.send_owner_call(schedule, "setLimits", changed.as_tuple())
     # Deleting a schedule ends its sponsorship.
     is_revived = changed.runs and not current.runs and is_meant_for_sponsorship(current)
     if is_revived and (vault := await find_budgeted_vault(account.chain, account.address)):
         await sponsor(account, vault, [schedule])
     return changed
+
+
+async def _forget_past_events(account: ScheduleAccount, schedule: Address) -> None:
+    """Keep an ended event schedule from starting the events that it has missed, which may have been served by hand."""
+    overview = await account.schedules.get_overview(schedule)
+    if overview.is_for_events and not overview.is_paused:
+        # Only a resume moves the first block whose events operators accept.
+        for is_paused in (True, False):
+            await account.send_owner_call(schedule, "setPaused", is_paused)
 
 
 async def trust_schedule(account: ScheduleAccount, schedule: Address) -> Receipt:

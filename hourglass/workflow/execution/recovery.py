@@ -18,8 +18,9 @@ from hourglass.workflow.starting_event import decode_event_payload, max_start_de
 
 MAX_FAILED_EXECUTIONS = 3
 """The executions of one event that may end in a handler's failure. Those that an outage ends do not count."""
-MAX_AUTOMATIC_RESUMES = 8
-FIRST_WAIT_S, LONGEST_WAIT_S = 60, 86_400
+MAX_AUTOMATIC_RESUMES = 28
+"""Enough for the failures, and for outages until the longest life of an event is over."""
+FIRST_WAIT_S, LONGEST_WAIT_S = 60, 2 * 86_400
 WORST_FIRST = MissCause.PERMANENT, MissCause.FAILURE, MissCause.UNMET, MissCause.OUTAGE
 
 
@@ -55,6 +56,12 @@ class EventRun:
         return {
             index: phase.completed.result for index, phase in self.state.phases.items() if phase.completed
         }
+
+    @property
+    def effects(self) -> set[PhaseIndex]:
+        """The phases that return calls or have a consumer."""
+        phases = enumerate(self.definition.phases)
+        return {PhaseIndex(index) for index, phase in phases if returns_calls(phase)}.union(self.consumers)
 
     @property
     def has_calls(self) -> bool:
@@ -139,30 +146,29 @@ def find_missed_phases(run: EventRun) -> list[PhaseIndex]:
         if state.phase(index).fallback is None
         and not (state.phase(index).status is PhaseStatus.SKIPPED and cause is MissCause.UNMET)
     ]
-    if not run.results:
+    # Any phase of a failed execution may be one that another workflow awaits.
+    if not run.results or state.status is ExecutionStatus.FAILED:
         return missed
-    effects = {PhaseIndex(index) for index, phase in enumerate(phases) if returns_calls(phase)} | set(
-        run.consumers
-    )
-    if state.status is ExecutionStatus.FAILED:
-        primaries = set(map(PhaseIndex, range(len(phases)))) - run.definition.fallbacks
-        unfinished = (index for index in primaries if not state.is_resolved(index))
-        if not effects or any(
-            effects.intersection(run.definition.fallback_chain(index)) for index in unfinished
-        ):
-            return missed
     # Without a consumer, whoever reads the execution most likely reads its last phase.
-    effects = effects or {PhaseIndex(len(phases) - 1)}
-    return [index for index in missed if effects & _skipped_with(run, index)]
+    effects = run.effects or {PhaseIndex(len(phases) - 1)}
+    acted = {index for index in run.effects if run.results.get(index)}
+    # A phase that acted without the missed one did so by its author's failure policy, and that decision stands.
+    return [
+        index
+        for index in missed
+        if effects & _following(run, index, skipped_only=True) and not acted & _following(run, index)
+    ]
 
 
-def _skipped_with(run: EventRun, missed: PhaseIndex) -> set[PhaseIndex]:
-    """Return a phase, the phases that it stands in for, and the later ones that were skipped after it."""
+def _following(run: EventRun, missed: PhaseIndex, skipped_only: bool = False) -> set[PhaseIndex]:
+    """Return a phase, the phases that it stands in for, and those that depend on them, or only the skipped ones."""
     definition = run.definition
     indices = [PhaseIndex(index) for index in range(len(definition.phases))]
     found = {index for index in indices if missed in definition.fallback_chain(index)}
-    skipped = [index for index in indices if run.state.phase(index).status is PhaseStatus.SKIPPED]
-    while more := {index for index in skipped if found & set(definition.phases[index].dependencies)} - found:
+    later = [
+        index for index in indices if not skipped_only or run.state.phase(index).status is PhaseStatus.SKIPPED
+    ]
+    while more := {index for index in later if found & set(definition.phases[index].dependencies)} - found:
         found |= more
     return found
 
@@ -183,15 +189,19 @@ def _after_miss(event: EventFacts, runs: Sequence[EventRun]) -> Need:
     cause = find_cause(run)
     index = next(index for index in find_missed_phases(run) if run.causes[index] is cause)
     subject = f"Phase {run.definition.phases[index].name!r} of execution 0x{run.state.execution_id.hex()}"
-    if cause is MissCause.PERMANENT:
-        return Need(Step.LOST, Reason.PERMANENT_ERROR, f"{subject} raised `PermanentError`.", cause)
     reason, detail = _describe_miss(subject, cause)
+    if acted := sorted(
+        {each.definition.phases[i].name for each in runs for i in each.effects if each.results.get(i)}
+    ):
+        detail += f" Do not repeat the action of {', '.join(map(repr, acted))}, whose result is certified."
+    if cause is MissCause.PERMANENT:
+        return Need(Step.LOST, reason, detail, cause)
     failures = sum(find_cause(each) not in (None, MissCause.OUTAGE) for each in runs)
     if cause is not MissCause.OUTAGE and failures >= MAX_FAILED_EXECUTIONS:
         return Need(
             Step.LOST, reason, f"{detail} The event has had {failures} executions that failed.", cause
         )
-    if run.results and (objection := _objection_to_resume(runs, cause)):
+    if objection := _objection_to_resume(runs, cause) if run.results else _objection_to_restart(run):
         return Need(Step.LOST, reason, f"{detail} {objection}".strip(), cause)
     is_outage = cause is MissCause.OUTAGE
     wait_s = wait_after_outages_s(len(runs) - failures) if is_outage else wait_after_failures_s(failures)
@@ -213,11 +223,21 @@ def wait_after_outages_s(outages: int) -> int:
 
 
 def _describe_miss(subject: str, cause: MissCause | None) -> tuple[Reason, str]:
+    if cause is MissCause.PERMANENT:
+        return Reason.PERMANENT_ERROR, f"{subject} raised `PermanentError`."
     if cause is MissCause.OUTAGE:
         return Reason.QUORUM_NOT_REACHED, f"{subject} got no result, because no quorum could work on it."
     if cause is MissCause.UNMET:
         return Reason.CONDITION_UNMET, f"{subject} failed, because its condition did not hold."
     return Reason.QUORUM_NOT_REACHED, f"{subject} failed."
+
+
+def _objection_to_restart(run: EventRun) -> str:
+    """Return why only the author may restart an execution without results, as a sentence, or ""."""
+    statuses = {run.state.phase(index).status for index in find_missed_phases(run)}
+    if statuses == {PhaseStatus.SKIPPED} and not is_marked(run.definition):
+        return "Its deadline has skipped it, and without `rules: 2` that ends the wait."
+    return ""
 
 
 def _objection_to_resume(runs: Sequence[EventRun], cause: MissCause | None) -> str:

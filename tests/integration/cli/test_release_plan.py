@@ -515,3 +515,21 @@ async def test_after_any_edits_the_chain_runs_what_is_declared_and_closing_leave
     assert (standing.balance, standing.running, await vault.credit(None, account.address)) == (0, 0, 0)
     for each in await editor.schedules():
         assert (each.is_active, each.balance_wei, await vault.credit(None, each.schedule)) == (False, 0, 0)
+
+
+async def test_a_revived_schedule_starts_no_event_from_the_time_when_it_had_ended(
+    editor: Editor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    account, editor.funding = editor.account, "none"
+    await editor.anvil.request("anvil_setCode", str(EMITTER), LOGGER_CODE)
+    address = (await editor.publish({"job": [on_event(100)]}, deposit="1")).schedules[0].address
+    monkeypatch.chdir(editor.folder)
+    emitted = []
+    for runs in ("0", "5"):
+        assert (await run(editor, "schedule", "limit", str(address), "--runs", runs)).exit_code == 0
+        call = CallContract(EMITTER, keccak(b"Requested(uint256)") + (300).to_bytes(32, "big"))
+        emitted.append((await account.send(call)).tx_hash)
+    (overview,) = await editor.schedules()
+    scan = await account.schedules.scan_events((overview.awaits,), None)
+    assert overview.is_active
+    assert [each.event.transaction_hash for each in scan.occurrences] == emitted[1:]

@@ -101,7 +101,7 @@ def test_three_failures_lose_an_event_however_many_outages_lie_between():
     assert need(failed, *outages, failed, *outages, failed).step is Step.LOST
 
 
-@pytest.mark.parametrize(("life_s", "most"), [(DAY, 11), (MONTH, 40)])
+@pytest.mark.parametrize(("life_s", "most"), [(DAY, 11), (MONTH, 26)])
 def test_endless_outages_cost_a_bounded_number_of_executions(life_s, most):
     runs = [run(OWING, OUTAGE)]
     while (found := need(*runs, life_s=life_s)).not_before <= found.not_after:
@@ -109,9 +109,9 @@ def test_endless_outages_cost_a_bounded_number_of_executions(life_s, most):
     assert len(runs) == most
 
 
-def test_aggregators_resume_an_event_eight_times():
+def test_aggregators_have_enough_resumes_for_a_month_of_outages_and_two_failures():
     partial = run(OWING, b"rain", OUTAGE)
-    assert next(number for number in count(1) if need(*[partial] * number).step is Step.LOST) == 9
+    assert next(number for number in count(1) if need(*[partial] * number).step is Step.LOST) == 26 + 3
 
 
 def test_an_event_is_lost_only_after_the_last_second_in_which_anyone_could_start_it():
@@ -131,9 +131,25 @@ def test_a_dismissal_ends_recovery_and_loss_alike(runs):
     assert need(*runs, is_dismissed=True).step is Step.DISMISSED
 
 
-def test_a_failure_after_the_last_effect_loses_nothing():
-    assert need(run(UNMARKED, b"vote", OUTAGE, consumers={0})).step is Step.NOTHING
-    assert need(run(UNMARKED, b"tally", OUTAGE, consumers={1})).step is Step.LOST
+def test_a_failure_after_the_last_effect_is_recovered_or_reported_because_a_workflow_may_await_it():
+    assert need(run(chain_of(CALLS_MARKER, b""), b"freeze", OUTAGE)).step is Step.RESUME
+    lost = need(run(UNMARKED, b"vote", OUTAGE, consumers={0}))
+    assert lost.step is Step.LOST
+    assert "Do not repeat the action of 'p0'" in lost.detail
+
+
+def test_a_skipped_confirmation_of_the_last_effect_loses_nothing():
+    assert need(run(UNMARKED, b"vote", (SKIPPED, OUTAGE), consumers={0})).step is Step.NOTHING
+
+
+def test_a_wait_that_an_outage_has_skipped_is_repeated_only_under_rules_2():
+    assert need(run(OWING, (SKIPPED, OUTAGE), SKIPPED)).step is Step.RESTART
+    assert need(run(UNMARKED, (SKIPPED, OUTAGE), SKIPPED)).step is Step.LOST
+
+
+def test_a_call_that_was_decided_without_an_optional_phase_stands():
+    either = chain_of(b"", OWED_MARKER, OWED_MARKER, options={0: CONTINUE})
+    assert need(run(either, FAILURE, SKIPPED, b"calls")).step is Step.NOTHING
 
 
 def test_a_phase_that_was_given_up_matters_only_if_an_effect_was_skipped_for_it():

@@ -1,0 +1,157 @@
+"""Where recovery must go on, and where it must stop."""
+
+from functools import partial
+
+import pytest
+from life.chain import now
+from life.launch import DAY, HOUR, MINUTE
+
+from hourglass import Call, Context, at_time, call_returns_true, not_
+from hourglass.certificate.ecdsa import address_of
+from hourglass.chain.calls import CheckPhaseTimeout
+from hourglass.chain.transactions.account import Account
+from hourglass.reasons import Reason
+from hourglass.workflow.handler.http import HttpRefusedError
+from hourglass.workflow.rules import Rules
+from outages.actions import reboot_together
+from outages.outcomes import ABANDONED, describe, is_unhealthy
+from outages.rig import FORWARDER, cover, play
+from outages.workflows import OWED, claims, on_opened
+
+STRANGER = Account(address_of(b"\x23" * 32), b"\x23" * 32)
+EXPIRING = {"deliver_to": FORWARDER, "calls_expire": "5m"}
+
+
+def results(world):
+    return [sorted(i for i, p in e.phases.items() if p.completed) for e in world.executions]
+
+
+async def first_result(world):
+    assert await world.wait_for(lambda: any(results(world)))
+
+
+@pytest.mark.soak
+def test_an_owed_call_survives_two_days_of_an_unreachable_api():
+    api = {"up": False}
+
+    def check(_id):
+        if not api["up"]:
+            raise HttpRefusedError(Reason.HTTP_UNREACHABLE, "connection refused")
+
+    async def script(world):
+        world.service.emit(1)
+        assert not await world.wait_for(lambda: ABANDONED in world.alerts_since(), 2 * DAY)
+        api["up"] = True
+        await world.wait_for(lambda: world.service.calls, 2 * DAY)
+        assert world.service.count(cover.pay(1)) == 1, await describe(world)
+
+    play(partial(claims, check), script)
+
+
+def test_a_value_that_another_workflow_awaits_is_recovered_or_reported():
+    def build():
+        flow = on_opened("responder")
+
+        @flow.immediate(timeout="2m", **EXPIRING)
+        async def freeze(ctx: Context) -> Call:
+            return cover.pause()
+
+        @flow.conditional(when=lambda ctx: at_time(ctx.chain.time + 60), after=[freeze], timeout="5m")
+        async def amount(ctx: Context) -> int:  # a payer starts with `payer.after(responder, amount)`
+            return 7
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        assert await world.wait_for(lambda: world.service.calls)
+        await reboot_together(world, world.operators, 10 * MINUTE)
+        await world.sleep(3 * HOUR)
+        await world.stay_awake(MINUTE)
+        assert any(1 in each for each in results(world)) or await is_unhealthy(world), await describe(world)
+
+    play(build, script)
+
+
+def approval_window():
+    flow = on_opened("window")
+
+    @flow.immediate(timeout="2m")
+    async def amount(ctx: Context) -> int:
+        return 1
+
+    @flow.conditional(when=call_returns_true(cover.isApproved(1)), after=[amount], timeout="10m", **OWED)
+    async def pay(ctx: Context) -> Call:
+        return cover.pay(1)
+
+    return flow
+
+
+def test_a_stranger_cannot_extend_a_deadline():
+    async def script(world):
+        world.service.emit(1)
+        await first_result(world)
+        execution = world.executions[0]
+        deadline = execution.phases[1].started.deadline
+        await world.stay_awake(5 * MINUTE)
+        world.awake_until = now() + 10 * MINUTE
+        await world.wait_for(lambda: world.chain.ledger.head.timestamp >= deadline)
+        world.chain.ledger.send(CheckPhaseTimeout(execution.execution_id, 1), STRANGER)
+        await world.stay_awake(5 * MINUTE)
+        world.service.approve(1)
+        await world.sleep(HOUR)
+        assert world.service.count(cover.pay(1)) == 0, await describe(world)
+
+    play(approval_window, script)
+
+
+def test_without_rules_a_missed_deadline_skips_a_wait_as_in_0_9_0():
+    def build():
+        flow = on_opened("window")
+
+        @flow.when(call_returns_true(cover.isApproved(1)), timeout="10m", **OWED)
+        async def pay(ctx: Context) -> Call:
+            return cover.pay(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(8 * MINUTE)
+        await reboot_together(world, world.operators, 5 * MINUTE)
+        await world.sleep(4 * MINUTE)
+        world.service.approve(1)  # eight minutes after the deadline
+        await world.sleep(HOUR)
+        assert world.service.count(cover.pay(1)) == 0, await describe(world)
+
+    play(build, script, Rules.UNSTATED)
+
+
+def optional_check(state):
+    flow = on_opened("optional")
+
+    @flow.immediate(timeout="2m", on_failure="continue")
+    async def fraud(ctx: Context) -> int:
+        if state.get("broken"):
+            raise KeyError("x")
+        return 1
+
+    @flow.when(fraud > 0, **OWED)
+    async def reject(ctx: Context) -> Call:
+        return cover.reject(1)
+
+    @flow.when(not_(fraud > 0), run_if_skipped=True, **OWED)
+    async def pay(ctx: Context) -> Call:
+        return cover.pay(1)
+
+    return flow
+
+
+def test_an_event_that_has_paid_by_its_authors_failure_policy_is_not_lost():
+    async def script(world):
+        world.service.emit(1)
+        await world.sleep(HOUR)
+        assert world.service.count(cover.pay(1)) == 1
+        assert ABANDONED not in world.alerts_since(), await describe(world)
+
+    play(partial(optional_check, {"broken": True}), script)
