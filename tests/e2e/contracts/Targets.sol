@@ -102,3 +102,39 @@ contract Claims {
         emit Acted();
     }
 }
+
+contract Market {
+    event Borrowed(uint256 amount);
+    event Acted();
+
+    bool public frozen;
+    bool public approved;
+    uint256 public calls;
+    uint256 public paid;
+
+    function borrow(uint256 amount) external {
+        emit Borrowed(amount);
+    }
+
+    function approve() external {
+        approved = true;
+    }
+
+    function freeze() external {
+        frozen = true;
+        ++calls;
+        emit Acted();
+    }
+
+    function unfreeze() external {
+        frozen = false;
+        ++calls;
+        emit Acted();
+    }
+
+    function pay(uint256 amount) external {
+        paid += amount;
+        ++calls;
+        emit Acted();
+    }
+}

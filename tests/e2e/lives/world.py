@@ -282,12 +282,16 @@ def add_targets(folder: Path) -> None:
 
 
 @asynccontextmanager
-async def open_world(folder: Path, mock_hosts: dict[str, str] | None = None) -> AsyncIterator[World]:
-    """Start one operator that runs releases, and one aggregator that works only for pay, with the default fees."""
-    operator = OperatorPlan(
-        "operator-1", 100, (), access=HandlerAccess(mock_hosts=mock_hosts or {}), releases={}
+async def open_world(
+    folder: Path, mock_hosts: dict[str, str] | None = None, operators: int = 1
+) -> AsyncIterator[World]:
+    """Start equal operators that run releases, and one aggregator that works only for pay, with the default fees."""
+    access = HandlerAccess(mock_hosts=mock_hosts or {})
+    members = tuple(
+        OperatorPlan(f"operator-{number}", 100, (), access=access, releases={})
+        for number in range(1, operators + 1)
     )
-    plan = NetworkPlan((operator,), fees=True, free_feeds=False, pace=TIMING, api_port=await free_port())
+    plan = NetworkPlan(members, fees=True, free_feeds=False, pace=TIMING, api_port=await free_port())
     async with start_local(plan) as network, NatsBus.connect(load_network(network.network_file).bus) as bus:
         world = World(network, bus, folder)
         await world.skip_to_morning()
