@@ -95,6 +95,10 @@ class TimedWaits:
         if isinstance(history, Rejection):
             return history
         held = await self._find_first_moment(history, window)
+        needs_no_handler = window.has_passed if held is None else wait.form is WaitForm.BOOL
+        if needs_no_handler and not is_dynamic(wait.condition):
+            # Only the operator's code can refuse a third party's workflow, and this call fails unless it has this one.
+            await self.handlers.compute_condition(self._as_first_attempt(code, window))
         if held is not None and wait.form is WaitForm.BOOL:
             # Only False conflicts with True, and no operator signs it before the window has passed.
             return ConditionMet(dated_at=window.end if view.attempt == 1 else None, result=BOOL.encode(True))

@@ -58,7 +58,7 @@ from hourglass.workflow.authoring.call_expiry import add_call_terms
 from hourglass.workflow.authoring.compiling import run_when_function, validate_dynamic_condition
 from hourglass.workflow.authoring.waits import find_waiting_branch
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_conditions import Always, Condition
 from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import read_dependency_of
@@ -352,7 +352,8 @@ async def compute_condition(
     context = _build_context(workflow, request, chain)
     if (known := CONDITION_CACHE.get_cached(phase, context)) is not None:
         return known
-    assert phase.when is not None, "the phase has a static condition"
+    if phase.when is None:
+        return Always()  # The agent only checks that this process has the workflow.
     with _as_handler_error(phase.when):
         given = await run_when_function(phase.when, phase, workflow.phases, context, workflow._rules)
     _reraise_failed_chain_read(context)

@@ -140,8 +140,9 @@ def _check_waiting(module, definition, interpreter):
             awaited += [other for other in definition.phases[index].dependencies if other not in awaited]
         names = {definition.phases[index].name for index in awaited} & interpreter.steps.keys()
         # A branch that waits for a delivery may itself certify that its time has passed.
-        before = interpreter.in_order([name])
-        arms = {interpreter.steps[other].previous for other in before} - {None}
+        before, arms = interpreter.in_order([name]), set()
+        for step in reversed(interpreter.steps.values()):
+            arms |= {step.previous} if step.previous and step.name in (*before, *arms) else set()
         certifying = {arm for arm in arms if getattr(module, arm)._may_have_placeholder}
         assert names == set(interpreter.in_order({*interpreter.waits_for(name), *certifying})), name
         assert (EARLIER_EVENTS_MARKER in stored.metadata) == interpreter.sees_earlier_events(name), name

@@ -324,6 +324,45 @@ def any_workflows(draw):
     return tuple(writer.steps.values())
 
 
+class WaitWriter(GraphWriter):
+    """Draws branches that wait, with their alternatives and the phases after them."""
+
+    makes_slips = False
+
+    def add_wait(self, previous=None):
+        names = self.readable()
+        wait = Wait(len(self.steps) + 1, self.pick(("event", "call", "time")))
+        if (delivering := [name for name in names if self.steps[name].delivers]) and self.sometimes(2):
+            wait = Delivered(self.pick(delivering))
+        numbers = [name for name in names if self.steps[name].type in NUMBERS]
+        tested = self.condition_on(numbers, self.pick((0, 0, 1)))
+        condition = self.pick([wait, wait, All((tested, wait)), AnyOf((tested, wait))])
+        return self.add(
+            "otherwise" if previous else "when",
+            previous=previous,
+            condition=condition,
+            type=self.pick(("int", "bool", "str")),
+            after=self.some_of(names, 1) if not previous and self.sometimes(2) else (),
+            delivers=self.sometimes(4),
+            on_failure="continue" if self.sometimes(8) else "fail",
+            run_if_skipped=not previous and self.sometimes(8),
+        )
+
+
+@st.composite
+def waiting_workflows(draw):
+    writer = WaitWriter(draw(CHOICES))
+    first = writer.add("immediate", delivers=writer.sometimes(2))
+    writer.add("when", condition=writer.test_of(first), delivers=True)
+    for _ in range(writer.pick((1, 2))):
+        arms = [writer.add_wait()]
+        arms += [writer.add_wait(arms[0])] if writer.sometimes(4) else []
+        arms += [] if writer.sometimes(4) else [writer.add("otherwise", previous=arms[-1])]
+        after = tuple(arms) if writer.sometimes(2) else (writer.pick(arms),)
+        writer.add("immediate", after=after, reads=after, delivers=writer.sometimes(3))
+    return tuple(writer.steps.values())
+
+
 def choose_scenario(steps, random, may_fail):
     """Return results at and beside the compared constants, and at the ends of each type's range."""
     tests = [

@@ -1,6 +1,6 @@
 """Generated workflows are refused at load, or run exactly the phases that the reference interpreter names.
 
-`EFFORT=1` checks 20,000 workflows on the in-memory chain, and 400 on the real contract.
+`EFFORT=1` checks 22,000 workflows on the in-memory chain, and 600 on the real contract.
 """
 
 import asyncio
@@ -10,14 +10,18 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from meaning.comparison import compare
 from meaning.execution import MemoryMachine
-from meaning.generators import any_workflows, ordinary_workflows
+from meaning.generators import any_workflows, ordinary_workflows, waiting_workflows
 from support.effort import EFFORT, share
 from twins.pair import open_pair
 
 from hourglass.workflow.rules import Rules
 
 SEEDS = st.integers(0, 2**32)
-WORKFLOWS = {"ordinary": ordinary_workflows(), "any": st.tuples(any_workflows(), st.none())}
+WORKFLOWS = {
+    "ordinary": ordinary_workflows(),
+    "any": st.tuples(any_workflows(), st.none()),
+    "waiting": st.tuples(waiting_workflows(), st.none()),
+}
 
 
 def check_generated(kind, rules, examples, run):
@@ -36,6 +40,7 @@ def check_generated(kind, rules, examples, run):
     [
         ("ordinary", Rules.CHECKED, 5_000),
         ("any", Rules.CHECKED, 8_000),
+        ("waiting", Rules.CHECKED, 2_000),
         ("ordinary", Rules.UNSTATED, 2_000),
         ("any", Rules.UNSTATED, 5_000),
     ],

@@ -12,9 +12,16 @@ from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow, chain_event, found
 from hourglass.errors import DefinitionError
+from hourglass.extensions.costs.executions import find_actions, idle_duration_s
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import memory_network
-from hourglass.workflow.conditions.stored_waits import WaitForm, is_open_ended_wait, wait_of
+from hourglass.workflow.conditions.stored_waits import (
+    WaitForm,
+    decode_whole_condition,
+    is_open_ended_wait,
+    wait_of,
+)
+from hourglass.workflow.conditions.trigger_conditions import Comparison, ResultCompare
 from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
 from hourglass.workflow.rules import Rules
@@ -61,6 +68,18 @@ def test_the_state_machine_can_decide_every_stored_condition(condition, form):
     assert len(phases) == (5 if form is WaitForm.BOOL else 4)
 
 
+def test_a_forecast_counts_the_certificate_of_a_wait_that_every_execution_has():
+    definition = load(
+        "act = when(PAID, timeout='1h'); more = when(PAID, after=[act], timeout=60)"
+    ).flow.compile()
+    assert [definition.phases[index].name for index in find_actions(definition)] == [
+        "act",
+        "more_wait",
+        "more",
+    ]
+    assert idle_duration_s(definition) == 3_600
+
+
 def test_the_longest_timeout_still_loads_and_a_longer_one_does_not():
     assert compile_phases("act = when(PAID, timeout='7d')")["act_wait"].timeout_s == 7 * 86_400
     with pytest.raises(DefinitionError, match="its timeout is"):
@@ -92,6 +111,11 @@ def test_a_project_without_rules_keeps_one_attempt_and_its_stored_wait():
         phases = compile_phases("act = when(PAID, timeout=60)")
     assert {phase.options.max_attempts for phase in phases.values()} == {0}
     assert (list(phases)[3:], bool(awaited_conditions(phases["act"].trigger_condition))) == (["act"], True)
+
+
+def test_a_phase_follows_a_waiting_branch_whose_handler_may_fail_by_the_result_of_its_wait():
+    phases = compile_phases("act = when(PAID, timeout=60, on_failure='continue'); last = join([act])")
+    assert decode_whole_condition(phases["last"]) == ResultCompare(3, Comparison.EQUAL, 1)
 
 
 def test_a_fallback_replaces_the_handler_of_a_branch_that_waits():

@@ -16,6 +16,7 @@ from hourglass.chain.fees.terms import Terms
 from hourglass.chain.transactions.measured_gas import PAID_RESULT, GasCost, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE
+from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
@@ -160,7 +161,16 @@ def estimate_execution(definition: WorkflowDefinition, tariff: Tariff, is_for_ev
 
 def find_actions(definition: WorkflowDefinition) -> set[int]:
     """Return the phases that an idle execution skips."""
-    return {index for index, phase in enumerate(definition.phases) if phase.options.skip_if_unmet}
+    return {
+        index
+        for index, phase in enumerate(definition.phases)
+        if phase.options.skip_if_unmet and not _always_waits(phase)
+    }
+
+
+def _always_waits(phase: PhaseDefinition) -> bool:
+    """Return True if no result skips the phase's wait, which then ends with a certificate."""
+    return wait_of(phase) is not None and not _is_decided_by_results(phase)
 
 
 def _count_executions(schedule: Schedule, duration_s: int) -> float:
@@ -185,6 +195,8 @@ def idle_duration_s(definition: WorkflowDefinition) -> int:
         own_s = 0
         if PLANS[phase.phase_type].ticks:
             own_s = phase.timeout_s if phase.is_stream else _last_tick_s(phase)
+        elif (wait := wait_of(phase)) is not None and _always_waits(phase):
+            own_s = wait.window_s or phase.timeout_s
         elif index in actions and not _is_decided_by_results(phase):
             own_s = phase.timeout_s
         return own_s + max(map(end_s, phase.dependencies), default=0)

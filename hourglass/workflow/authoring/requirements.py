@@ -175,8 +175,9 @@ class Requirements:
         on_failure = phase.settings.on_failure
         policy = POLICIES.get(on_failure) if isinstance(on_failure, str) else None
         fallbacks = self.indices([on_failure]) if policy is None else []
+        waiter = phase._wait.waiter if phase._wait else None
         return Step(
-            tuple(self.indices(phase.settings.after)),
+            (*self.indices(phase.settings.after), *([] if waiter is None else [waiter])),
             known_condition(phase),
             phase.skip_if_unmet,
             phase.trigger_mode is TriggerMode.SOURCE,
@@ -187,6 +188,6 @@ class Requirements:
             returns=phase._returns,
             is_computed=phase.when is not None,
             wait=phase._wait.form if phase._wait else None,
-            waiter=phase._wait.waiter if phase._wait else None,
+            waiter=waiter,
             awaits=phase._awaits,
         )

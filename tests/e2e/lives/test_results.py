@@ -65,7 +65,7 @@ async def pause_once_per_depeg(guard: Project, market: Market) -> None:
     market.cents = 90
     await pool.send("withdraw(uint256)", 2)
     await pool.until_calls(1)
-    # A void call is never delivered, so its `confirm` is skipped at the deadline.
+    # A void call is never delivered, so operators certify that the time of its `confirm` has passed.
     await await_executions(guard, 2, or_at_phase=CONFIRM)
     await world.pass_minutes(6)
     await await_executions(guard, 2)

@@ -19,7 +19,7 @@ from agent.signer.signer import Signer
 from hourglass import all_of, any_of, at_time, call_returns_true, chain_event, not_
 from hourglass.certificate.digests import inputs_hash
 from hourglass.chain.port import ChainLog
-from hourglass.errors import ChainError, SignerError
+from hourglass.errors import ChainError, HandlerError, SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.stored_waits import (
@@ -106,6 +106,8 @@ def view_of(chain, started_block, attempt):
 def evaluate(condition, chain, started_block=FIRST, attempt=1, phase=WAITER):
     async def compute_condition(code):
         assert (code.read_point.at.block, code.snapshot.view.deadline) == (FIRST, time_of(LAST))
+        if isinstance(condition, HandlerError):
+            raise condition
         return condition
 
     async def watch(_code): ...
@@ -227,6 +229,14 @@ def test_no_code_and_no_fork_obtains_two_results_across_a_lost_journal(blocks, b
     first = sign(before[0], Market(signed_in, *before[1:]), FIRST - 60, is_committed)
     second = sign(after[0], Market(asked_in, *after[1:]), lost_in, is_committed)
     assert {first, second} != {True, False}
+
+
+@pytest.mark.parametrize("logged_in", [200, None])
+def test_no_result_of_a_stored_wait_is_signed_for_a_workflow_that_no_code_confirms(logged_in):
+    phase = replace(WAITER, metadata=StoredWait(WaitForm.BOOL, EVENT, 12 * (LAST - FIRST)).encode())
+    with pytest.raises(HandlerError) as raised:
+        evaluate(HandlerError(Reason.PERFORMER_UNSUITED), Market(LAST + 5, logged_in), phase=phase)
+    assert raised.value.reason is Reason.PERFORMER_UNSUITED
 
 
 def test_neither_a_wait_nor_its_branch_is_speculative():
