@@ -83,8 +83,8 @@ class BuiltinReducers:
         """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can compute a condition."""
         raise HandlerError(
             Reason.PERFORMER_UNSUITED,
-            f"Phase {work.phase_name!r} computes its condition in code, which gRPC performers do not support: list "
-            "the workflow under `workflows`.",
+            f"Phase {work.phase_name!r} computes its condition in code or is a branch that waits, which gRPC "
+            "performers do not support: list the workflow under `workflows`.",
         )
 
     async def find_first_accepted_event(
