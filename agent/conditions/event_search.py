@@ -260,7 +260,9 @@ class EventSearch:
         if self.deliveries is None:
             return None
         plan = code.snapshot.plan
-        if plan is not None and (kept := plan.kept_at(producer_index)) is not None and kept.has_calls:
+        kept = None if plan is None else plan.kept_at(producer_index)
+        # A kept wait is recalled in its own execution, which may have delivered the calls themselves.
+        if plan is not None and kept is not None and kept.has_calls and kept.key[0] != slot.execution_id:
             # The empty result says nothing about the calls. A retry passes its checks only once they are delivered.
             return view.started_block if kept in plan.list_awaited_calls(slot.chain_id) else None
         topics = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")

@@ -257,7 +257,10 @@ async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -
         payload = retried[-1].payload if retried else execution.payload
         execute = f"hourglass workflow execute {name} --input 0x{payload.hex()}"
         steps = (
-            "Cancel this execution, publish the fix, and wait until all others have ended and delivered.",
+            (
+                "Dismiss the event, publish the fix, and wait until all other executions have ended and delivered: "
+                f"hourglass workflow cancel --dismiss {label}"
+            ),
             f"As the policy's owner, drop ALL started executions' calls: call `ignoreEarlier()` on {stuck.consumer}.",
             f"Check that it has no other call, and that none was delivered: hourglass why {label}",
             "As the policy's owner: hourglass policy allow-starter POLICY CREATOR",

@@ -23,7 +23,7 @@ from hourglass import Workflow, delivered, not_
 from hourglass.chain.executions.resuming import objection_to_automatic_resume
 from hourglass.errors import DefinitionError
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.rules import Rules
+from hourglass.workflow.rules import Rules, current_rules
 
 RETRIES = 5
 
@@ -95,6 +95,9 @@ def build(steps: list[Step], random: Random) -> Workflow:
                 flow.immediate(name=backup, after=after, **terms)(act)
         elif step.kind == "wait":
             ends.append([flow.when(delivered(after[0]), name=step.name, **terms)(act)])
+            # Only a wait that can lapse has an alternative.
+            if steps[step.after[0]].expiry != "never" and current_rules() >= Rules.CHECKED:
+                flow.otherwise(ends[-1][0], name=f"{step.name}_else", **terms)(other)
         else:
             first = flow.when(after[0] > step.limit, name=step.name, **terms)(act)
             terms["name"] = f"{step.name}_else"

@@ -22,15 +22,16 @@ from support.chain.resumes import (
     returning,
     two_steps,
 )
-from support.chain.retries import CONSUMER, PAYOUT, RAINFALL, UNLISTED
+from support.chain.retries import CONSUMER, EMITTER, PAYOUT, RAINFALL, UNLISTED
 
-from hourglass import Call, Consumer, Context, Workflow, delivered, found, not_
+from hourglass import Call, Consumer, Context, Workflow, chain_event, delivered, found, not_
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.executions.past_consumers import SETUP_S
 from hourglass.chain.executions.resuming import objection_to_automatic_resume
 from hourglass.chain.executions.retries import Repetition, find_repetition, find_retried
+from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
@@ -111,6 +112,36 @@ async def test_a_retry_that_fails_before_it_has_signed_every_kept_result_loses_n
     failed, event = await break_off(office, flow)
     await office.run(failed := await office.insurer.retry(failed, event), ["second"])
     assert (await office.run(await office.insurer.retry(failed, event)))["second"] == (2).to_bytes(32)
+
+
+@pytest.mark.parametrize("timeout_s", [60, 120], ids=["same definition", "after a fix"])
+async def test_a_branch_after_a_kept_wait_sees_the_event_that_ended_it_long_ago(office, timeout_s):
+    def build(timeout_s: int) -> Workflow:
+        flow, approval = new_workflow(), chain_event(EMITTER, "Approved(uint256)")
+
+        @flow.when(approval, **OWED)
+        async def pay(ctx: Context) -> Call:
+            return Call(DESK, SELECTOR + b"pay %d" % ctx.awaited.args("Approved(uint256)")[0])
+
+        (wait,) = [phase for phase in flow.phases if phase.name == "pay_wait"]
+        flow.when(wait, name="thank", **OWED | {"timeout": timeout_s})(calling("thank"))
+        flow.otherwise(pay, name="reject", **OWED)(calling("reject"))
+        return flow
+
+    async def approve(amount: int) -> None:
+        await office.world.log((keccak(b"Approved(uint256)"),), amount.to_bytes(32))
+
+    await office.publish(build(60))
+    failed = await office.insurer.start(event := await office.insurer.emit())
+    await approve(7)
+    await office.run(failed, ["pay"])
+    await office.world.advance(20 * MAX_EVENT_AGE_S)
+    await office.publish(build(timeout_s))
+    retry = await office.insurer.retry(failed, event, AGGREGATOR)
+    await approve(8)
+    assert "pay_wait" in await office.insurer.kept(retry)
+    await office.run(retry)
+    assert office.effects == {"pay 7": 1, "thank": 1}
 
 
 async def test_a_speculative_request_gets_the_kept_result_too(office):
