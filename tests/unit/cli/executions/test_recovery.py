@@ -27,7 +27,7 @@ async def advise(cause: Reason, *states: DeliveryState) -> dict:
 async def test_a_reverting_call_is_dropped_before_its_event_runs_again(cause: Reason) -> None:
     steps = " ".join((await advise(cause, STUCK))["steps"])
     assert (
-        steps.index("Cancel")
+        steps.index("cancel --dismiss")
         < steps.index("ignoreEarlier()")
         < steps.index("allow-starter")
         < steps.index(PAYLOAD.hex())
