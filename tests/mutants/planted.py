@@ -326,7 +326,7 @@ MUTANTS = (
         "missed deadlines are not reported",
         "a phase without a quorum stays open",
         TIMEOUTS,
-        "        return self.missed.values()",
+        "        return (expired for expired in self.missed.values() if expired.hold is None)",
         "        return ()",
         test="tests/unit/aggregator/test_timeout_work.py::test_each_aggregator_has_a_turn_of_two_blocks",
     ),

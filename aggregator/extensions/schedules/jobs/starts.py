@@ -477,6 +477,10 @@ class StartWork(Work[DueStart]):
             known = self.find_schedule(occurrence.schedule)
             if known is None:
                 return StartRejection(Reason.NOT_DUE, "The schedule is no longer served.")
+            if known.awaits is not None and occurrence.at < known.awaits.since:
+                return StartRejection(
+                    Reason.NOT_DUE, "The schedule was resumed after the event.", is_over=True
+                )
             if (rejection := await check_upstream(self.authorization, known.creator, occurrence)) is not None:
                 return rejection
         return await self.schedules.prepare_start(occurrence, self.turns.me, self.authorization.accounts)

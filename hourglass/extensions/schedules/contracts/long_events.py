@@ -14,7 +14,7 @@ from hourglass.extensions.schedules.contracts.events import (
 )
 from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, LongEvent
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.identifiers import BlockNumber
 from hourglass.workflow.starting_event import MAX_DATA_BYTES, MAX_EVENT_AGE_S, is_phase_result_log
 
 MAX_RANGES, MAX_LOGS, MAX_LOG_BYTES = 16, 2_000, 4 * 2**20
@@ -73,10 +73,8 @@ def describe_long_events(events: Sequence[LongEvent]) -> str:
     return f"{text} At least {len(earlier):,} more exceeded it, in {named}{more}."
 
 
-def advise_on_long_events(schedule: Address) -> str:
-    """Return the remedy, and the way to dismiss the report. A resumed schedule ignores all earlier events."""
+def advise_on_long_events() -> str:
+    """Return the remedy, and the way to dismiss the event."""
     return (
-        f"{Reason.EVENT_TOO_LONG.advice} This report ends a day after the event. To dismiss it sooner, once no other "
-        f"event is waiting to start, run `hourglass schedule pause {schedule}` and then "
-        f"`hourglass schedule resume {schedule}`."
+        f"{Reason.EVENT_TOO_LONG.advice} `hourglass status` prints the command that dismisses such an event."
     )

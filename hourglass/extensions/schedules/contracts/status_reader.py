@@ -60,7 +60,7 @@ async def diagnose_schedule(
     if not (events := await find_long_events(schedules.chain, awaits, scan, head)):
         return report
     sentence = f"{report.standing.sentence} {describe_long_events(events)}"
-    status = ScheduleStatus(sentence, Reason.EVENT_TOO_LONG, advise_on_long_events(address))
+    status = ScheduleStatus(sentence, Reason.EVENT_TOO_LONG, advise_on_long_events())
     return replace(report, standing=status)
 
 
