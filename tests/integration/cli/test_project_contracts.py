@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from earlier_templates import write_fixed_call_monitor_project
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.client import EvmChain
@@ -23,7 +24,6 @@ from hourglass.operations.feeds.site import DeploymentSite, is_unguarded_consume
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
-from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import contract_address, read_addresses, write_addresses
 from hourglass.workflow.identifiers import Address
 
@@ -49,7 +49,7 @@ destination_contracts:
 @pytest.mark.processes
 async def test_deployed_contracts_are_kept_and_the_rest_are_deployed_once(tmp_path: Path) -> None:
     folder = tmp_path / "my-guard"
-    write_project(folder, "security-monitor")
+    write_fixed_call_monitor_project(folder)
     async with Anvil.start(chain_id=CHAIN_ID) as anvil:
         deployed = await deploy_local(anvil, [], [anvil.accounts[1].address])
         config = ChainConfig(
