@@ -33,9 +33,10 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     WorkflowId,
 )
+from hourglass.workflow.starting_event import MAX_OWED_AGE_S
 
-MAX_LOOK_BACK_BLOCKS = 50_400
-"""A week on Ethereum. Anyone can start an execution with an older event, from which no search begins."""
+MAX_LOOK_BACK_S = MAX_OWED_AGE_S
+"""The longest life of an event. A creator can start an execution with an older one, from which no search begins."""
 MAX_SEARCHES = 1_024
 """Maximum number of searches whose progress is cached. An evicted search rescans from its first block."""
 
@@ -229,15 +230,23 @@ class EventSearch:
                 logs[awaited.event] = ChainLog(block, awaited.event.emitter, awaited.event.topics, b"")
         return logs
 
+    async def omits_earlier_events(self) -> bool:
+        """Return True if the search should begin at the starting event, but that event is too old."""
+        snapshot, event = self.code.snapshot, self.code.snapshot.event_position
+        if event is None or not sees_earlier_events(snapshot.phase):
+            return False
+        if snapshot.view.started_at - event.time <= MAX_LOOK_BACK_S:
+            return False  # The execution started before its attempt, so no request is needed.
+        began = await self.cache.find_execution_start(self.code.request.slot, snapshot.view, self.chain)
+        return (await require_block(self.chain, began)).timestamp - event.time > MAX_LOOK_BACK_S
+
     async def _find_first_position(self) -> tuple[BlockNumber, int]:
         """Return the block and the log index from which the attempt's events count."""
         snapshot = self.code.snapshot
         if not sees_earlier_events(snapshot.phase):
             return snapshot.view.started_block, 0
-        began = await self.cache.find_execution_start(self.code.request.slot, snapshot.view, self.chain)
-        event = snapshot.event_position
-        if event is None or event.block < began - MAX_LOOK_BACK_BLOCKS:
-            return began, 0
+        if (event := snapshot.event_position) is None or await self.omits_earlier_events():
+            return await self.cache.find_execution_start(self.code.request.slot, snapshot.view, self.chain), 0
         return event.block, event.log_index + 1
 
     async def _find_delivery_block(

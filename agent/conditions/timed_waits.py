@@ -107,6 +107,12 @@ class TimedWaits:
                 held_since=held if held.block > started.block else started, dated_at=held.time
             )
         if window.has_passed:
+            search = self._search(self._as_first_attempt(code, window))
+            if chain_events(history.condition) and await search.omits_earlier_events():
+                detail = (
+                    "The awaited event may have come before this execution, too long ago to search for it."
+                )
+                return Rejection(Reason.EVENT_TOO_OLD, detail)
             return ConditionMet(result=LAPSED_RESULTS[wait.form])
         await require_recent_view(self.chain, view.as_of)
         detail = f"{describe_wait(history.condition)}. It ends in {max(0, window.end - view.as_of)} s."
@@ -180,8 +186,10 @@ class TimedWaits:
             condition = with_computed(condition, computed)
         if (rejection := check_can_evaluate(condition, code.request, self.identity)) is not None:
             return rejection
-        search = EventSearch(first, self.chain, self.handlers, self.identity.deliveries, self.searched)
-        logs, results = await search.find(condition, window.last.block), code.request.dependency_results
+        logs, results = (
+            await self._search(first).find(condition, window.last.block),
+            code.request.dependency_results,
+        )
         if (calls := await ViewCalls.read(self.chain, condition, calls_at, results)) is None:
             return WaitHistory(condition, results, logs, {})
         changed_in = {
@@ -191,6 +199,9 @@ class TimedWaits:
             and (number := await calls.unchanged_since(call, calls_since)) > calls_since
         }
         return WaitHistory(condition, results, logs, calls.returned, changed_in)
+
+    def _search(self, code: Invocation) -> EventSearch:
+        return EventSearch(code, self.chain, self.handlers, self.identity.deliveries, self.searched)
 
     def _as_first_attempt(self, code: Invocation, window: _Window) -> Invocation:
         """Return the inputs with which the workflow's code computes the same condition in every attempt."""

@@ -35,7 +35,7 @@ ADDED_BY: dict[Rules, tuple[str, ...]] = {
         "An error in a branch's function fails the execution, instead of skipping the branch.",
         "An outage cannot skip a branch that waits. A certified result ends its wait, so it can have an `otherwise`.",
         "A branch waits for a time, a block or the delivery of an owed call, however late that comes.",
-        "A branch, an owed call and a phase that follows a delivery have three attempts by default, instead of one.",
+        "Branches, phases after a delivery, and all phases of a workflow that owes calls default to three attempts.",
         "A wait also sees the events that came before its phase started.",
         "A phase that can never run, or whose condition the chain would misread, does not load.",
         "A join or a function that could skip a phase in silence does not load.",

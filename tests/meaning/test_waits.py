@@ -89,7 +89,7 @@ def test_the_longest_timeout_still_loads_and_a_longer_one_does_not():
 @pytest.mark.parametrize(
     ("phases", "attempts"),
     [
-        ("act = when(n > 5)", {"n": 1, "owed": 3, "expiring": 1, "act": 3}),
+        ("act = when(n > 5)", {"n": 3, "owed": 3, "expiring": 3, "act": 3}),
         ("act = when(lambda ctx: ctx.result(n) > 5)", {"act_condition": 3, "act": 3}),
         ("act = when(PAID, timeout=60, attempts=2)", {"act_wait": 2, "act": 2}),
         ("act = when(n > 5, attempts=1)", {"act": 1}),
@@ -98,12 +98,37 @@ def test_the_longest_timeout_still_loads_and_a_longer_one_does_not():
             {"a": 3, "b": 3},
         ),
         ("act = immediate(after=[expiring], timeout=60, attempts=1)", {"act": 1}),
+        (
+            "act = immediate(timeout=60, on_failure='b'); b = immediate(timeout=60, operator_set=2)",
+            {"act": 1},
+        ),
         ("act = conditional(when=delivered(expiring), timeout=60)", {"act": 1}),
     ],
 )
 def test_phases_that_an_outage_must_not_end_have_three_attempts_unless_they_state_some(phases, attempts):
     compiled = compile_phases(phases)
     assert {name: compiled[name].options.effective_max_attempts for name in attempts} == attempts
+
+
+def test_without_owed_calls_only_the_phases_after_a_delivery_have_three_attempts():
+    definition = load(f"a = immediate(timeout=60, {DELIVERS}); b = join([a]); c = join([b])").flow.compile()
+    assert [phase.options.effective_max_attempts for phase in definition.phases] == [1, 1, 3, 3]
+
+
+@pytest.mark.parametrize(
+    ("options", "has_timer", "warns"),
+    [
+        ("attempts=1, on_failure='continue'", False, True),
+        ("attempts=1", True, True),
+        ("attempts=1", False, False),
+        ("on_failure='continue'", True, False),
+    ],
+)
+def test_validate_warns_of_one_attempt_that_no_later_execution_makes_up_for(options, has_timer, warns):
+    flow = load(f"check = immediate(timeout=60, {options})", helpers=CALLS).flow
+    if has_timer:
+        flow.every("1h")
+    assert ("single_attempt" in {finding.rule for finding in find_meaning_warnings(flow)}) == warns
 
 
 def test_a_project_without_rules_keeps_one_attempt_and_its_stored_wait():

@@ -11,6 +11,7 @@ from hourglass.workflow.authoring.comparisons import (
     has_new_comparison,
     read_condition,
 )
+from hourglass.workflow.authoring.default_attempts import count_attempts
 from hourglass.workflow.authoring.earlier_events import check_foreseen_events
 from hourglass.workflow.authoring.function_values import interpret_value, is_stray_number
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
@@ -120,6 +121,7 @@ def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules
         raise DefinitionError(
             f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."
         )
+    attempts = count_attempts(phase, phases)
     metadata = phase.metadata if phase._gate is None else phase.metadata + SKIPPABLE_MARKER
     if rules >= Rules.CHECKED and phase.value_type in (CALL, CALLS) and not PLANS[phase.phase_type].ticks:
         metadata += OWED_MARKER if settings.calls_expire_s == OWED else CALLS_MARKER
@@ -139,7 +141,7 @@ def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules
         consensus_threshold=settings.threshold,
         options=PhaseOptions(
             avs=settings.avs,
-            max_attempts=settings.attempts if settings.attempts > 1 else 0,
+            max_attempts=attempts if attempts > 1 else 0,
             on_failure=policy,
             fallback_phase=fallback,
             trigger_mode=phase.trigger_mode,

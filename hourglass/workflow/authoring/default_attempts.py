@@ -1,11 +1,10 @@
 """Gives further attempts to the phases that an outage must not end. This applies from the rules 2 on."""
 
-from dataclasses import replace
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.earlier_events import list_ancestors
-from hourglass.workflow.authoring.phase_lists import Phases
+from hourglass.workflow.authoring.phase_lists import Phases, with_fallbacks
 from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.phases import PLANS
@@ -15,15 +14,27 @@ DEFAULT_ATTEMPTS = 3
 """An outage costs one attempt, and an operator that has restarted may not sign one that began before its restart."""
 
 
-def with_default_attempts(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
-    """Return the phase with three attempts if it states none, and its calls are owed or it follows a delivery."""
-    waits = phase.trigger_mode is TriggerMode.SOURCE or awaited_conditions(phase.trigger_condition)
-    # Another attempt would repeat a series, or prolong the wait of `conditional`.
-    if not phase._has_default_attempts or waits or PLANS[phase.phase_type].ticks:
-        return phase
+def count_attempts(phase: Phase[Any], phases: Phases) -> int:
+    """Return the stated attempts, or three if the workflow owes calls or the phase follows a delivering phase."""
+    if not phase._has_default_attempts or not gains_from_attempts(phase, phases):
+        return phase.settings.attempts
     follows_delivery = any(
-        other.settings.consumer or other.settings.remote_consumers for other in list_ancestors(phase, earlier)
+        other.settings.consumer or other.settings.remote_consumers for other in list_ancestors(phase, phases)
     )
-    if phase.settings.calls_expire_s != OWED and not follows_delivery:
-        return phase
-    return replace(phase, settings=replace(phase.settings, attempts=DEFAULT_ATTEMPTS))
+    return DEFAULT_ATTEMPTS if follows_delivery or has_owed_calls(phases) else phase.settings.attempts
+
+
+def has_owed_calls(phases: Phases) -> bool:
+    """Return True if one of the phases has `calls_expire="never"`."""
+    return any(phase.settings.calls_expire_s == OWED for phase in phases)
+
+
+def gains_from_attempts(phase: Phase[Any], phases: Phases) -> bool:
+    """Return False if another attempt would repeat a series, prolong a `conditional`, or delay other operators."""
+    waits = phase.trigger_mode is TriggerMode.SOURCE or awaited_conditions(phase.trigger_condition)
+    operator_sets = {
+        (each.settings.avs, each.settings.operator_set) for each in with_fallbacks(phase, phases)
+    }
+    return (
+        not (waits and phase._wait is None) and not PLANS[phase.phase_type].ticks and len(operator_sets) == 1
+    )

@@ -14,7 +14,6 @@ from hourglass.workflow.authoring.authored_phase import (
     checkable,
 )
 from hourglass.workflow.authoring.call_expiry import check_calls_expire, parse_calls_expire
-from hourglass.workflow.authoring.default_attempts import with_default_attempts
 from hourglass.workflow.authoring.earlier_events import with_earlier_events
 from hourglass.workflow.authoring.gate_checks import is_corrected
 from hourglass.workflow.authoring.gates import add_gates
@@ -111,10 +110,9 @@ class PhaseGraph(AutomaticStarts):
             _stated=replace(phase._stated, after=list_names(phase.settings.after)),
         )
         *decisions, added = add_gates(numbered, self.phases, self._rules)
-        self.phases += [with_default_attempts(decision, self.phases) for decision in decisions]
+        self.phases += decisions
         if self._rules >= Rules.CHECKED:
-            added = with_default_attempts(with_earlier_events(added, self.phases), self.phases)
-            *waiters, added = add_wait(added, self.phases)
+            *waiters, added = add_wait(with_earlier_events(added, self.phases), self.phases)
             self.phases += waiters
         self.phases.append(added)
         return added

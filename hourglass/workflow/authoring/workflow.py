@@ -70,7 +70,7 @@ class Workflow(ContinuousPhases, BranchPhases):
     - `required_stake`: the minimum total stake weight that the operator set must have when the phase starts, as
       "100 ether" or an integer. Defaults to the workflow's.
     - `attempts`: the maximum number of attempts, each with the full timeout. Defaults to 1. With `rules: 2`, it is 3
-      for a branch, and for a phase whose calls are owed or that follows a delivering phase, unless it ticks or waits.
+      for a branch, and for most phases of a workflow that owes calls or after a delivering phase.
     - `on_failure`: what happens when the last attempt fails. "fail" (the default) fails the execution, "continue"
       continues without a result, and a phase or phase name starts that phase as a fallback.
     - `stored`: "bytes" or "hash". With "hash", the state machine stores only the hash of a result longer than 32 bytes,

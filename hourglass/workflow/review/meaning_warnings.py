@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.default_attempts import gains_from_attempts, has_owed_calls
 from hourglass.workflow.authoring.earlier_events import awaited_events, find_rival_wait, list_ancestors
 from hourglass.workflow.authoring.gate_checks import find_faults
 from hourglass.workflow.authoring.gates import follows_guarded_phase
@@ -34,6 +35,7 @@ def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
             ("always_has_result", _warn_of_needless_check(phase, workflow)),
             ("misses_early_event", _warn_of_early_event(phase, workflow)),
             ("skipped_by_outage", _warn_of_silent_skip(phase, workflow)),
+            ("single_attempt", _warn_of_single_attempt(phase, workflow)),
         ):
             yield from (Finding(Severity.WARNING, rule, text, phase.index) for text in texts)
 
@@ -100,6 +102,23 @@ def _warn_of_silent_skip(phase: Phase[Any], workflow: Workflow) -> Iterator[str]
             f"{risk}, and the delivery of {delivering.name!r} depends on it. Write it as a branch, with "
             f"`@workflow.when(…)`{rules}. For a watched value or approvals, remove `skip_if_unmet`."
         )
+
+
+def _warn_of_single_attempt(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
+    """Warn about `attempts=1` in a workflow that owes calls, where no later execution makes up for an outage."""
+    phases, on_failure = workflow.phases, phase.settings.on_failure
+    if workflow._rules < Rules.CHECKED or not has_owed_calls(phases) or phase.settings.attempts > 1:
+        return
+    is_added = phase._awaits is not None or phase._returns is not None or phase._stated.test is not None
+    if phase._has_default_attempts or is_added or not gains_from_attempts(phase, phases):
+        return
+    if on_failure != "fail":
+        outcome = "lets the execution go on without it" if on_failure == "continue" else "starts its fallback"
+    elif workflow.schedules:
+        outcome = "ends the execution, and nothing resumes one that a timer has started"
+    else:
+        return
+    yield f"It has one attempt, so an outage or a reboot of the operators {outcome}. Remove `attempts=1`."
 
 
 def _warn_of_early_event(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:

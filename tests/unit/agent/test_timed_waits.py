@@ -31,11 +31,13 @@ from hourglass.workflow.conditions.stored_waits import (
 )
 from hourglass.workflow.conditions.trigger_conditions import Always, DynamicCondition
 from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.execution.speculation import can_run_speculatively
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.starting_event import EventPosition
 
 START, FIRST, LAST = samples.STARTED_AT, 100, 400
 CONFIRMATIONS = 2
@@ -103,7 +105,7 @@ def view_of(chain, started_block, attempt):
     )
 
 
-def evaluate(condition, chain, started_block=FIRST, attempt=1, phase=WAITER):
+def evaluate(condition, chain, started_block=FIRST, attempt=1, phase=WAITER, event=None):
     async def compute_condition(code):
         assert (code.read_point.at.block, code.snapshot.view.deadline) == (FIRST, time_of(LAST))
         if isinstance(condition, HandlerError):
@@ -113,7 +115,7 @@ def evaluate(condition, chain, started_block=FIRST, attempt=1, phase=WAITER):
     async def watch(_code): ...
 
     snapshot = ChainSnapshot(view_of(chain, started_block, attempt), samples.TABLE, phase, phases=(WAITER,))
-    request = samples.request()
+    snapshot, request = replace(snapshot, event_position=event), samples.request()
     request = replace(request, slot=request.slot._replace(phase_index=0, attempt=attempt))
     code = Invocation(request, snapshot, samples.OPERATORS[0])
     handlers = SimpleNamespace(compute_condition=compute_condition, watch=watch)
@@ -180,6 +182,19 @@ def test_the_branch_gets_the_event_and_a_recent_block_that_ended_its_wait(condit
     _, met = evaluate(condition, Market(305, **facts), 300, attempt, branch)
     assert (met.awaited and met.awaited.block, met.held_since and met.held_since.block) == seen
     assert met.result is None
+
+
+@pytest.mark.parametrize(
+    ("age_days", "logged_in", "expected"),
+    [(29, -200_000, True), (29, None, False), (31, -200_000, Reason.EVENT_TOO_OLD), (31, 200, True)],
+)
+def test_an_execution_that_starts_weeks_late_sees_the_answer_or_certifies_nothing(
+    age_days, logged_in, expected
+):
+    block = FIRST - age_days * 7_200
+    event = EventPosition(block, b"", time_of(block), 0)
+    phase = replace(WAITER, metadata=WAITER.metadata + EARLIER_EVENTS_MARKER)
+    assert result_of(EVENT, Market(LAST + 5, logged_in), FIRST, 1, phase, event) is expected
 
 
 def sign(condition, chain, restarted_in, is_committed):
