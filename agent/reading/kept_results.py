@@ -5,9 +5,8 @@ from typing import Protocol
 
 from agent.reading.other_chains import OtherChains
 from agent.rules.checks import ChainSnapshot, Rejection
-from hourglass.chain.executions.past_trust import find_untrusted, read_policy
+from hourglass.chain.executions.kept_authority import Judges, objection_to_sources
 from hourglass.chain.executions.resume_plan import ResumePlan, list_ancestors
-from hourglass.chain.executions.resuming import untrusted_objection
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
@@ -81,13 +80,13 @@ def find_kept_value(snapshot: ChainSnapshot, index: PhaseIndex) -> bytes | None:
 async def check_destination_policy(
     plan: ResumePlan, chain_id: int, consumer: Address, chains: OtherChains
 ) -> Rejection | None:
-    """Reject a report that builds on results of a definition which its consumer rejects. Raises ChainError."""
-    if not (foreign := plan.list_foreign_executions()):
+    """Reject a report that builds on kept results which its consumer would reject. Raises ChainError."""
+    if not (sources := plan.list_sources()):
         return None
     if chain_id not in chains:
         detail = (
-            f"The execution keeps results of another definition, and chain {chain_id}, whose policy must trust it, "
-            "is not listed in the agent's `chains` setting."
+            f"The execution keeps earlier results, and chain {chain_id}, whose guard and policy must accept them, is "
+            "not listed in the agent's `chains` setting."
         )
         return Rejection(Reason.DELIVERIES_UNKNOWN, detail)
     state = chains[chain_id].state
@@ -95,10 +94,9 @@ async def check_destination_policy(
     # The creator could otherwise deploy a guarded consumer at this address after the check.
     if not await state.code_at(consumer, head):
         return Rejection(Reason.START_UNAUTHORIZED, f"Consumer {consumer} has no code on chain {chain_id}.")
-    policy = await read_policy(state, consumer, head)
-    if policy is not None and (untrusted := await find_untrusted(state, policy, foreign, head)):
-        return Rejection(Reason.START_UNAUTHORIZED, untrusted_objection(untrusted, policy).detail)
-    return None
+    judges = await Judges.of_consumer(state, consumer, head)
+    objection = await objection_to_sources(state, judges, sources, plan.workflow.definition_hash, head)
+    return None if objection is None else Rejection(Reason.START_UNAUTHORIZED, objection.detail)
 
 
 async def _has_result(chain: Chain, request: PhaseRequest, plan: ResumePlan, index: PhaseIndex) -> bool:

@@ -6,9 +6,15 @@ from agent.rules.checks import Rejection
 from agent.rules.starting_event_checks import StartingEventChecks
 from hourglass.chain.executions.authorization import Accounts, Authorization
 from hourglass.chain.executions.resume_plan import Objection, ResumePlan, RetryStart
-from hourglass.chain.executions.resuming import Resumes
-from hourglass.chain.executions.retries import find_first_execution, objection_to_age, trace_retries
+from hourglass.chain.executions.resuming import MAX_CACHED, Resumes
+from hourglass.chain.executions.retries import (
+    find_first_execution,
+    objection_to_age,
+    trace_retries,
+    was_start_paid,
+)
 from hourglass.chain.port import ExecutionView
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import BlockNumber
@@ -27,6 +33,7 @@ class RetryChecks:
     events: StartingEventChecks
     authorization: Authorization
     _resumes: Resumes | None = field(init=False)
+    _paid: BoundedCache[object, bool] = field(default_factory=lambda: BoundedCache(MAX_CACHED))
 
     def __post_init__(self) -> None:
         accounts = self.authorization.accounts
@@ -82,6 +89,14 @@ class RetryChecks:
         if owner == schedule or not await self.authorization.acts_for_creator(version.creator, schedule):
             return None
         starter = await accounts.event_starter(schedule, event)
-        if starter != owner and starter not in await self.events.chain.aggregators():
+        is_allowed = starter == owner or starter in await self.events.chain.aggregators()
+        # An aggregator may have changed its account since the start.
+        if not is_allowed and not (event.is_retry and await self._was_paid(execution, event)):
             return None
         return RetryStart(execution.started_at, starter == owner)
+
+    async def _was_paid(self, execution: ExecutionView, event: StartingEvent) -> bool:
+        key = execution.execution_id, execution.started_at
+        if key not in self._paid and await was_start_paid(self.events.chain, execution, event):
+            self._paid[key] = True
+        return key in self._paid

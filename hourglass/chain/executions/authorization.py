@@ -11,8 +11,9 @@ from typing import Any, Protocol
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
-from hourglass.chain.executions.past_trust import find_untrusted
-from hourglass.chain.executions.resuming import ResumeAccounts, read_past_execution
+from hourglass.chain.executions.kept_authority import Judges, objection_to_sources, read_guard
+from hourglass.chain.executions.resume_plan import Objection, PastExecution
+from hourglass.chain.executions.resuming import ResumeAccounts, Resumes, read_past_execution
 from hourglass.chain.executions.retries import Repetition, find_repetition, find_retried
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain, ExecutionView
@@ -205,18 +206,29 @@ class Authorization:
     async def _object_to_kept_results(
         self, state_machine: Address, policy: Address, upstream: ExecutionView, workflow: RegisteredWorkflow
     ) -> str:
-        """Return the objection to a retry that may have kept results of a definition that the policy rejects, or ""."""
+        """Return the objection to a retry that keeps results of an execution that the policy rejects, or ""."""
         machine = self.chain.for_state_machine(state_machine)
-        retried = [
-            await read_past_execution(machine, each) for each in await find_retried(machine, upstream.payload)
-        ]
-        has_calls = any(result.has_calls for each in retried for result in each.list_results())
-        if not retried or not (has_calls or is_marked(workflow.definition)):
+        if not (retried := await find_retried(machine, upstream.payload)):
             return ""
-        if untrusted := await find_untrusted(self.chain, policy, retried, await self.chain.head()):
-            definition = f"0x{untrusted.workflow.definition_hash.hex()}"
-            return f"continues an execution of definition {definition}, which policy {policy} has not trusted"
-        return ""
+        head, sources = await self.chain.head(), list[PastExecution]()
+        if self.accounts is not None and state_machine == self.chain.state_machine:
+            found = await Resumes(self.chain, self.accounts).find_sources(upstream, head)
+            if isinstance(found, Objection):
+                return f"is a retry that operators refuse: {found.detail.removesuffix('.')}"
+            sources += found
+        else:
+            # Without that state machine's schedules and deliveries, its plan is unknown.
+            past = [await read_past_execution(machine, each) for each in retried]
+            has_calls = any(result.has_calls for each in past for result in each.list_results())
+            sources += past if has_calls or is_marked(workflow.definition) else ()
+        guard = await read_guard(self.chain, policy, head)
+        judges = Judges(policies=[policy], guards=[guard] if guard else [])
+        objection = await objection_to_sources(self.chain, judges, sources, workflow.definition_hash, head)
+        return (
+            ""
+            if objection is None
+            else f"continues an execution that is rejected: {objection.detail.removesuffix('.')}"
+        )
 
     async def _any_acts_for_creator(self, creators: Iterable[Address], account: Address) -> bool:
         for creator in dict.fromkeys(creators):

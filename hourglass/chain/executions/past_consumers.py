@@ -100,20 +100,6 @@ async def find_forwarders(chain: Chain, consumers: Sequence[Address]) -> set[Add
     return {consumer for consumer, word in zip(consumers, words, strict=True) if word is not None}
 
 
-async def read_earliest_start(chain: Chain, deliveries: Address, consumers: Sequence[Address]) -> int:
-    """Return the earliest start of an execution that the guard and these consumers all accept. Raises ChainError."""
-    not_before = load_contract("ResultForwarder").encode_call("notBefore")
-    guard_call = deliveries, load_contract("GuardedDeliveries").encode_call("guard")
-    guard, *words = await call_all_views(chain, [guard_call, *((each, not_before) for each in consumers)])
-    times = [int.from_bytes(word) for word in words if word is not None]
-    if guard is not None:
-        (resumed_at,) = await chain.call_views(
-            [(to_address(guard), load_contract("Guard").encode_call("resumedAt"))]
-        )
-        times.append(int.from_bytes(resumed_at or b"") + 1)
-    return max(times, default=0)
-
-
 async def call_all_views(chain: Chain, calls: Sequence[ViewCall]) -> list[bytes | None]:
     """Return the first word of each view's result, or None if it has none. Raises ChainError."""
     batches = (calls[start : start + MAX_VIEWS] for start in range(0, len(calls), MAX_VIEWS))

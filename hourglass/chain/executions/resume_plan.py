@@ -141,6 +141,11 @@ class ResumePlan:
     expired: Set[str] = frozenset()
     """The phases that run again because their calls have expired undelivered."""
 
+    @property
+    def kept_keys(self) -> dict[str, ResultKey]:
+        """The execution and the phase from which each result is kept."""
+        return {name: result.key for name, result in self.kept.items()}
+
     def kept_at(self, index: PhaseIndex) -> PastResult | None:
         """Return the result that the phase with this index keeps, if any."""
         return self.kept.get(primary_name(self.workflow.definition, index))
@@ -153,11 +158,6 @@ class ResumePlan:
     def list_sources(self) -> list[PastExecution]:
         """Return the executions from which results are kept."""
         return list({result.key[0]: result.execution for result in self.kept.values()}.values())
-
-    def list_foreign_executions(self) -> list[PastExecution]:
-        """Return the executions of other definitions from which results are kept."""
-        own = self.workflow.definition_hash
-        return [each for each in self.list_sources() if each.workflow.definition_hash != own]
 
     def list_ruled_out(self) -> list[PhaseIndex]:
         """Return the other phases that cannot run, because the kept results make their conditions false."""
@@ -226,6 +226,7 @@ def plan_resume(
     starts: Sequence[RetryStart],
     workflow: RegisteredWorkflow,
     undelivered: Set[ResultKey],
+    guard_resumed_at: int = 0,
 ) -> ResumePlan | Objection:
     """Return the plan for a retry.
 
@@ -234,13 +235,14 @@ def plan_resume(
         starts: For each execution, the start of the retry that follows it. The last is the retry to plan.
         workflow: The retry's version.
         undelivered: The results for the source chain whose calls are known to have expired undelivered.
+        guard_resumed_at: The time at which the source chain's guard was last resumed, or 0.
     """
     history, plan = list[_Outcome](), ResumePlan(workflow)
     versions = [*(execution.workflow for execution in executions[1:]), workflow]
     for count, (execution, version) in enumerate(zip(executions, versions, strict=False), start=1):
         # An empty result stands for earlier calls only if that execution's own plan has kept them.
         history.append(_Outcome.of(execution, plan))
-        planned = _plan_next(history, starts[:count], version, undelivered)
+        planned = _plan_next(history, starts[:count], version, undelivered, guard_resumed_at)
         if isinstance(planned, Objection):
             return planned
         plan = planned
@@ -269,6 +271,7 @@ def _plan_next(
     starts: Sequence[RetryStart],
     workflow: RegisteredWorkflow,
     undelivered: Set[ResultKey],
+    guard_resumed_at: int,
 ) -> ResumePlan | Objection:
     # Only the owner gives an expired call up, and that holds for all later retries.
     owner_time = max((start.time for start in starts if start.is_by_owner), default=0)
@@ -288,6 +291,13 @@ def _plan_next(
     available = {**last.plan.kept, **last.results}
     expired = {name for name, result in available.items() if result.key in given_up} - set(required.kept)
     plan = ResumePlan(workflow, required.kept, required.barred, expired)
+    if starts[-1].is_by_owner and starts[-1].time > guard_resumed_at:
+        # The owner may observe afresh what a guard's stop has withdrawn.
+        available = {
+            name: result
+            for name, result in available.items()
+            if result.execution.view.started_at > guard_resumed_at
+        }
     if last.execution.workflow.definition_hash == workflow.definition_hash and owes_calls(
         workflow.definition
     ):

@@ -8,18 +8,26 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from hourglass.chain.executions.automatic_resumes import objection_to_aggregator
 from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow, versions_back_from
-from hourglass.chain.executions.past_consumers import (
-    DeliveryRecords,
-    PastConsumers,
-    find_forwarders,
-    read_earliest_start,
+from hourglass.chain.executions.kept_authority import (
+    Judges,
+    may_accept,
+    objection_to_sources,
+    read_guard,
+    read_policy,
+    read_resumed_at,
 )
-from hourglass.chain.executions.past_trust import find_untrusted, may_accept, read_policy
+from hourglass.chain.executions.other_starts import (
+    ScheduleOwners,
+    objection_to_followers,
+    objection_to_manual_run,
+)
+from hourglass.chain.executions.past_consumers import DeliveryRecords, PastConsumers, find_forwarders
 from hourglass.chain.executions.results import read_final_phases, read_phase_result
+from hourglass.chain.executions.resume_plan import Objection as Objection
 from hourglass.chain.executions.resume_plan import (
-    BY_HAND,
     PastExecution,
     PastResult,
     ResultKey,
@@ -29,15 +37,19 @@ from hourglass.chain.executions.resume_plan import (
     primary_name,
     primary_of,
 )
-from hourglass.chain.executions.resume_plan import Objection as Objection
-from hourglass.chain.executions.retries import MAX_VERSIONS, VersionPhase, find_remotely_consumed
+from hourglass.chain.executions.retries import (
+    MAX_VERSIONS,
+    VersionPhase,
+    find_remotely_consumed,
+    find_retried,
+)
+from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.call_marks import is_marked, returns_calls
+from hourglass.workflow.call_marks import returns_calls
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution.recovery import MAX_AUTOMATIC_RESUMES
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
@@ -50,12 +62,8 @@ Consumers = Mapping[VersionPhase, set[Address]]
 Places = Sequence[tuple[VersionPhase, PastResult]]
 
 
-class ResumeAccounts(DeliveryRecords, Protocol):
+class ResumeAccounts(DeliveryRecords, ScheduleOwners, Protocol):
     """The facts about schedules and deliveries that a retry depends on. Every method may raise ChainError."""
-
-    async def owner_of(self, account: Address) -> Address:
-        """Return a schedule's owner, or the account itself if it is not a schedule."""
-        ...
 
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
@@ -78,7 +86,7 @@ class Resume:
 async def objection_to_automatic_resume(
     chain: Chain, executions: Sequence[ExecutionView], accounts: ResumeAccounts
 ) -> Objection | None:
-    """Return why operators would refuse an aggregator's retry now, or None. Raises ChainError.
+    """Return why an aggregator must not retry an event now, or None. Raises ChainError.
 
     `executions` are the event's executions that have results, oldest first. The event's age and its dismissal are left
     to `find_need`. An objection to any version since the last execution's is final, because the author may have served
@@ -89,14 +97,38 @@ async def objection_to_automatic_resume(
     latest = await chain.latest_workflow(own.creator, own.definition.name) or own
     if latest.version - own.version >= MAX_VERSIONS_SINCE_EVENT:
         return Objection(f"The workflow has had {MAX_VERSIONS_SINCE_EVENT} versions since the execution.")
-    waiting = None
+    waiting, checked = None, list[dict[str, ResultKey]]()
     async for version in versions_back_from(chain, latest, max(0, latest.version - own.version) + 1):
         verdict = await resumes.judge(executions, version, RetryStart(head.timestamp, False), head)
-        if isinstance(verdict, Objection) and verdict.is_final:
-            return verdict
-        if isinstance(verdict, Objection) and version is latest:
-            waiting = verdict
+        objection = verdict if isinstance(verdict, Objection) else None
+        # Versions that keep the same results need only one search of the logs.
+        if isinstance(verdict, Resume) and (kept := verdict.plan.kept_keys) not in checked:
+            checked.append(kept)
+            objection = await objection_to_other_starts(chain, accounts, executions[0], verdict)
+        if objection is not None and objection.is_final:
+            return objection
+        waiting = objection if version is latest else waiting
     return waiting
+
+
+async def objection_to_other_starts(
+    chain: Chain, accounts: ScheduleOwners, first: ExecutionView, resume: Resume
+) -> Objection | None:
+    """Object if a retry could repeat or contradict an execution that operators do not link to it. Raises ChainError.
+
+    `first` is any execution of the event by its schedule.
+    """
+    claimed, owner = decode_event_payload(first.payload), await accounts.owner_of(first.initiator)
+    if (
+        claimed is None
+        or owner == first.initiator
+        or (found := await find_starting_event(chain, claimed)) is None
+    ):
+        return None
+    workflow = resume.plan.workflow
+    return await objection_to_followers(
+        chain, accounts, resume.executions, resume.plan, owner
+    ) or await objection_to_manual_run(chain, workflow.creator, workflow.definition.name, owner, *found)
 
 
 @dataclass(slots=True)
@@ -136,47 +168,61 @@ class Resumes:
                 )
         if version.version > MAX_VERSIONS:
             return Objection(f"No version after {MAX_VERSIONS} continues an execution.")
-        if not start.is_by_owner and (objection := await self._object_to_aggregator(executions, version)):
-            return objection
-        key = tuple((each.execution_id, each.status, each.resolved) for each in executions), start
-        if (resume := self._plans.get((key, version.workflow_id, version.definition_hash))) is None:
-            resume = await self._read_plan(executions, version, start, head)
-            self._plans.put_most_recent((key, version.workflow_id, version.definition_hash), resume)
+        guard = await read_guard(self.chain, self.accounts.deliveries_address, head)
+        resume = await self._find_plan(executions, version, start, guard, head)
         if isinstance(resume, Objection):
             return resume
+        if not start.is_by_owner and (
+            objection := objection_to_aggregator(resume.executions, resume.plan, start.time)
+        ):
+            return objection
         versions = [each async for each in versions_back_from(self.chain, version, MAX_VERSIONS)]
         places = list_places(resume.executions, versions, resume.plan)
         # Any consumer may act on what is decided from a kept result.
         phases = _list_phases(versions) if resume.plan.kept else [phase for phase, _ in places]
         by_id = {each.workflow_id: each for each in versions}
         consumers = await self._consumers.find(by_id, list(dict.fromkeys(phases)))
-        return (
-            await self._object_to_consumers(resume.plan, places, by_id, consumers)
-            or await self._object_to_definitions(resume, consumers, head)
-            or await self._object_to_withdrawn(resume.plan, by_id, consumers)
-            or await self._object_to_undelivered(resume.plan, head)
-            or resume
-        )
+        if objection := await self._object_to_consumers(resume.plan, places, by_id, consumers):
+            return objection
+        objections = [
+            await self._object_to_sources(resume.plan, by_id, consumers, guard, head),
+            await self._object_to_undelivered(resume.plan, head),
+        ]
+        return max(filter(None, objections), key=lambda each: each.is_final, default=resume)
 
-    async def _object_to_aggregator(
-        self, executions: Sequence[ExecutionView], version: RegisteredWorkflow
-    ) -> Objection | None:
-        last = executions[-1]
-        earlier = await fetch_execution_workflow(self.chain, last.execution_id)
-        if last.status is ExecutionStatus.CANCELLED:
-            cause = "was cancelled"
-        elif not is_marked(earlier.definition) or not is_marked(version.definition):
-            cause = "has a version that lacks `rules: 2` or returns no calls"
-        elif len(executions) > MAX_AUTOMATIC_RESUMES:
-            cause = f"follows {MAX_AUTOMATIC_RESUMES} retries"
-        else:
-            return None
-        label = f"0x{last.execution_id.hex()}"
-        detail = f"Execution {label} {cause}, so only the schedule's owner may retry it."
-        return Objection(detail, remedy=f"As the schedule's owner, run `hourglass workflow retry {label}`.")
+    async def find_sources(self, retry: ExecutionView, head: Block) -> Sequence[PastExecution] | Objection:
+        """Return the executions from which a retry keeps results."""
+        executions, version = (
+            await find_retried(self.chain, retry.payload),
+            await fetch_execution_workflow(self.chain, retry.execution_id),
+        )
+        guard = await read_guard(self.chain, self.accounts.deliveries_address, head)
+        resume = await self._find_plan(executions[::-1], version, await self._read_start(retry), guard, head)
+        return resume if isinstance(resume, Objection) else resume.plan.list_sources()
+
+    async def _find_plan(
+        self,
+        views: Sequence[ExecutionView],
+        version: RegisteredWorkflow,
+        start: RetryStart,
+        guard: Address | None,
+        head: Block,
+    ) -> Resume | Objection:
+        resumed_at = 0 if guard is None else await read_resumed_at(self.chain, guard, head)
+        ends = tuple((each.execution_id, each.status, each.resolved) for each in views)
+        key = ends, start, version.workflow_id, version.definition_hash, resumed_at
+        if (resume := self._plans.get(key)) is None:
+            resume = await self._read_plan(views, version, start, resumed_at, head)
+            self._plans.put_most_recent(key, resume)
+        return resume
 
     async def _read_plan(
-        self, views: Sequence[ExecutionView], version: RegisteredWorkflow, start: RetryStart, head: Block
+        self,
+        views: Sequence[ExecutionView],
+        version: RegisteredWorkflow,
+        start: RetryStart,
+        resumed_at: int,
+        head: Block,
     ) -> Resume | Objection:
         if head.timestamp < start.time:
             raise ChainError(Reason.ENDPOINT_LAGS, "The endpoint's head block precedes the retry's start.")
@@ -195,7 +241,7 @@ class Resumes:
             if await self._has_expired_undelivered(result, owner_time, head):
                 undelivered.add(result.key)
         # No earlier verdict is relied on, because the creator can register a version whose quorum checks nothing.
-        plan = plan_resume(executions, starts, version, undelivered)
+        plan = plan_resume(executions, starts, version, undelivered, resumed_at)
         return plan if isinstance(plan, Objection) else Resume(plan, executions)
 
     async def _read_start(self, retry: ExecutionView) -> RetryStart:
@@ -237,43 +283,24 @@ class Resumes:
             )
         return None
 
-    async def _object_to_definitions(
-        self, resume: Resume, consumers: Consumers, head: Block
+    async def _object_to_sources(
+        self, plan: ResumePlan, by_id: Versions, consumers: Consumers, guard: Address | None, head: Block
     ) -> Objection | None:
-        """Object if results are kept from a definition that the policy of any consumer, past or present, rejects."""
-        if not (foreign := resume.plan.list_foreign_executions()):
+        """Object if any consumer on the source chain, past or present, would reject a kept result's execution."""
+        if not (sources := plan.list_sources()):
             return None
-        accounts = _list_accounts(consumers)
-        policies = {
-            policy for account in accounts if (policy := await read_policy(self.chain, account, head))
-        }
-        schedule, own = resume.executions[-1].view.initiator, resume.plan.workflow.definition_hash
-        for policy in sorted(policies):
-            untrusted = await find_untrusted(self.chain, policy, foreign, head)
-            if untrusted and await may_accept(self.chain, policy, schedule, own, head):
-                return untrusted_objection(untrusted, policy)
-        return None
-
-    async def _object_to_withdrawn(
-        self, plan: ResumePlan, by_id: Versions, consumers: Consumers
-    ) -> Objection | None:
-        """Object if results would be kept from an execution that a guard's stop or `ignoreEarlier` has withdrawn."""
-        for source in plan.list_sources():
-            own = {
-                phase: each
-                for phase, each in consumers.items()
-                if by_id[phase[0]].version <= source.workflow.version
-            }
-            earliest = await read_earliest_start(
-                self.chain, self.accounts.deliveries_address, _list_accounts(own)
-            )
-            if source.view.started_at < earliest:
-                return Objection(
-                    f"{source.label} has results to keep, but a guard's stop or a consumer's `ignoreEarlier` has "
-                    "withdrawn them.",
-                    remedy=f"If it has no calls, publish a new release, which keeps nothing. Otherwise: {BY_HAND}",
-                )
-        return None
+        chain, own, policies = self.chain, plan.workflow.definition_hash, set[Address]()
+        if any(each.workflow.definition_hash != own for each in sources):
+            for policy in {await read_policy(chain, each, head) for each in _list_accounts(consumers)}:
+                if policy is not None and await may_accept(
+                    chain, policy, sources[0].view.initiator, own, head
+                ):
+                    policies.add(policy)
+        # A new consumer rejects every execution from before its deployment, which withdraws nothing.
+        last = max(each.workflow.version for each in sources)
+        earlier = {phase: each for phase, each in consumers.items() if by_id[phase[0]].version <= last}
+        judges = Judges(_list_accounts(earlier), sorted(policies), [guard] if guard else [])
+        return await objection_to_sources(chain, judges, sources, own, head)
 
     async def _object_to_undelivered(self, plan: ResumePlan, head: Block) -> Objection | None:
         """Object while the delivery of an empty result would end a wait for calls that have not acted."""
@@ -347,14 +374,6 @@ async def objection_on_destination(
     places = {phase: result for phase, result in list_places(past, versions) if not is_calls(result)}
     consumed = await find_remotely_consumed(chain, reports, chain_id, list(places)) if places else None
     return None if consumed is None else _consumed_objection(places[consumed])
-
-
-def untrusted_objection(execution: PastExecution, policy: Address) -> Objection:
-    """Return the objection to results that are kept from a definition which a policy rejects."""
-    return Objection(
-        f"{execution.label} has results to keep, but policy {policy} has not trusted its definition "
-        f"0x{execution.workflow.definition_hash.hex()}, or has revoked it."
-    )
 
 
 def _list_phases(versions: Iterable[RegisteredWorkflow]) -> list[VersionPhase]:

@@ -11,6 +11,7 @@ from enum import Enum
 from functools import partial
 from typing import NamedTuple
 
+from hourglass.chain.block_time import first_block_since
 from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import Read, search_in_ranges
@@ -37,7 +38,7 @@ from hourglass.workflow.starting_event import (
 MAX_RETRIES = 36
 """Maximum number of an event's executions with results that a retry may follow. Each costs every lookup a read.
 
-Aggregators use at most half, and leave the rest to the schedule's owner.
+Aggregators stop earlier, and leave the rest to the schedule's owner.
 """
 MAX_VERSIONS = 1_000
 """The last version whose executions are retried. All versions are read, or new ones could displace those that count."""
@@ -94,6 +95,20 @@ async def find_first_execution(
             if first is not None and first.payload == root.payload:
                 return first
     return root
+
+
+async def was_start_paid(chain: Chain, execution: ExecutionView, event: StartingEvent) -> bool:
+    """Return True if the schedule paid for a start, so that its owner or a then listed aggregator made it.
+
+    `event` is the one in the execution's payload. Raises ChainError.
+    """
+    head, contract = await chain.head(), load_contract("EventSchedule")
+    first, last = [await first_block_since(chain, head, execution.started_at + later) for later in (0, 1)]
+    for log in await started_logs_reader(chain, execution.initiator, event)(first, last):
+        match contract.event(list(log.topics), log.data):
+            case _, {"spent": spent} if log.topics[2] == execution.execution_id:
+                return bool(spent)
+    return False
 
 
 async def objection_to_age(

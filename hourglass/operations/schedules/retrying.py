@@ -8,7 +8,12 @@ from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.resume_plan import BY_HAND, Objection, ResumePlan, RetryStart
-from hourglass.chain.executions.resuming import Resume, Resumes, objection_on_destination
+from hourglass.chain.executions.resuming import (
+    Resume,
+    Resumes,
+    objection_on_destination,
+    objection_to_other_starts,
+)
 from hourglass.chain.executions.retries import (
     MAX_RETRIES,
     as_retry_of,
@@ -29,6 +34,7 @@ from hourglass.operations.progress import Progress
 from hourglass.operations.releases.history import events_since
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.reasons import Reason
+from hourglass.records.verdict_text import format_duration
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
@@ -38,7 +44,6 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
     encode_event_payload,
-    is_phase_result_log,
     upstream_trust_of,
 )
 
@@ -57,10 +62,8 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     has_results = bool(await completed_phases(chain, failed))
     accounts = EvmInitiators(chain, await open_deliveries(chain, account.network.chain), account.schedules)
     resume = await _judge(account, accounts, executions if has_results else executions[:-1], latest)
-    if objection := await _objection_from_other_starts(account, executions, resume):
-        raise _refusal(
-            objection, "Check that execution with `hourglass why`, and do any remaining work by hand."
-        )
+    if objection := await objection_to_other_starts(chain, accounts, executions[0], resume):
+        raise _refusal(objection.detail, objection.remedy)
     is_running = failed.status is ExecutionStatus.RUNNING
     wait = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
     try:
@@ -72,7 +75,7 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
         raise
     if is_running:
         raise _refusal(f"Execution {label} of the event is still running.", wait)
-    for line in describe_plan(resume.plan):
+    for line in describe_plan(resume.plan, failed.as_of):
         account.progress.note(line)
     if has_results:
         data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
@@ -81,7 +84,7 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     return (await account.send(CallContract(schedule, data))).started_executions[0]
 
 
-def describe_plan(plan: ResumePlan) -> Iterator[str]:
+def describe_plan(plan: ResumePlan, now: int) -> Iterator[str]:
     """Yield a heading, and a line for each phase that says what the retry does with it."""
     definition, ruled_out = plan.workflow.definition, plan.list_ruled_out()
     yield f"The retry runs version {plan.workflow.version} of {definition.name!r}:"
@@ -90,7 +93,8 @@ def describe_plan(plan: ResumePlan) -> Iterator[str]:
             continue
         if kept := plan.kept_at(PhaseIndex(index)):
             fate = f"kept from execution 0x{kept.key[0].hex()}"
-            fate += ", whose calls are not repeated" if kept.has_calls else ""
+            age = format_duration(now - kept.execution.phases[kept.index].started_at)
+            fate += ", whose calls are not repeated" if kept.has_calls else f", {age} old"
         elif plan.is_barred(PhaseIndex(index)):
             fate = "gets no result, because a kept phase was decided without one"
         elif index in ruled_out:
@@ -125,9 +129,9 @@ async def _judge(
                 account.chain, executions, reports.address, chain_id
             ):
                 raise _refusal(objection.detail, objection.remedy)
-            if resume.plan.list_foreign_executions():
+            if resume.plan.kept:
                 account.progress.warn(
-                    f"Results of an earlier definition are kept, so only operators that list chain {chain_id} in their "
+                    f"Earlier results are kept, so only operators that list chain {chain_id} in their "
                     "`chains` setting sign this retry's reports for it."
                 )
     return resume
@@ -176,49 +180,6 @@ async def _search_start(chain: EvmChain, execution: ExecutionView) -> ChainTime:
     claimed = decode_event_payload(execution.payload)
     located = claimed and await locate_starting_event(chain, claimed)
     return min(execution.started_at, located[1].time) if located else execution.started_at
-
-
-async def _objection_from_other_starts(
-    account: ScheduleAccount, executions: Sequence[ExecutionView], resume: Resume
-) -> str:
-    """Return why an execution that operators do not link to these ones rules out their retry, or ""."""
-    chain, first = account.chain, executions[0]
-    version = await fetch_execution_workflow(chain, first.execution_id)
-    starters, ids = {account.address, version.creator}, {execution.execution_id for execution in executions}
-    if first.initiator in starters or decode_event_payload(first.payload) is None:
-        return ""
-    repeated = {
-        result.key
-        for execution in resume.executions
-        for result in execution.list_results()
-        if (kept := resume.plan.kept.get(result.name)) and result.value in (kept.value, kept.signed)
-    }
-    since = await _search_start(chain, first)
-    async for logged in events_since(chain, since, "WorkflowExecutionStarted", (), account.progress):
-        if not isinstance(start := logged.event, WorkflowExecutionStarted):
-            continue
-        label, cause = f"0x{start.execution_id.hex()}", decode_event_payload(start.payload)
-        # A retry could decide otherwise, and so contradict a workflow that has acted on this one, or still can.
-        is_follower = (
-            cause is not None
-            and is_phase_result_log(cause.topics)
-            and cause.topics[1] in ids
-            and (cause.topics[1], int.from_bytes(cause.topics[2])) not in repeated
-        )
-        if is_follower and await account.schedules.owner_of(start.initiator) in starters:
-            return f"One of its results has started execution {label}."
-        if start.initiator in starters and start.payload == first.payload:
-            other = await fetch_execution_workflow(chain, start.execution_id)
-            view = await chain.execution(start.execution_id)
-            may_act = (
-                view is None or view.status is ExecutionStatus.RUNNING or await completed_phases(chain, view)
-            )
-            if may_act and (other.creator, other.definition.name) == (
-                version.creator,
-                version.definition.name,
-            ):
-                return f"Its event was run again by hand, as execution {label}."
-    return ""
 
 
 async def _require_event(account: ScheduleAccount, failed: ExecutionView, resume: Resume) -> StartingEvent:

@@ -23,6 +23,7 @@ from support.chain.resumes import (
     claims,
     dismiss,
     following,
+    predict,
     two_steps,
 )
 from support.chain.retries import (
@@ -458,22 +459,54 @@ async def test_an_upstream_policy_judges_the_definition_whose_results_a_retry_ke
     assert objection is None if is_trusted else "continues an execution" in str(objection)
 
 
-@pytest.mark.parametrize("withdrawal", ["guard", "ignoreEarlier"])
-async def test_a_resume_does_not_revive_results_that_a_stop_has_withdrawn(newcomer, rules_2, withdrawal):
+async def call(office: Office, to: Address, contract: str, function: str, *arguments: Any) -> None:
+    await office.world.send(CallContract(to, load_contract(contract).encode_call(function, *arguments)))
+    await office.world.advance(2)
+
+
+@pytest.mark.parametrize("withheld", ["pay", "close"], ids=["nothing has acted", "paid"])
+async def test_a_resume_does_not_revive_results_that_a_stop_has_withdrawn(newcomer, rules_2, withheld):
+    service = await Service.deploy(newcomer, claims().compile())
+    failed, event = await break_off(office := service.office, claims(), withheld)
+    guard = Address.parse(newcomer.settings["guard"])
+    await call(office, guard, "Guard", "stop")
+    assert not (await predict(office, failed)).is_final
+    await call(office, guard, "Guard", "resume")
+    assert (await predict(office, failed)).is_final
+    assert await office.run(await newcomer.insurer.retry(failed, event, AGGREGATOR)) == {}
+    if withheld == "close":
+        assert "has withdrawn them" in await newcomer.refusal(failed)
+    else:
+        await office.run(await newcomer.retry(failed))
+        assert office.effects == {"reject": 1, "close": 1}, "the owner's retry observes afresh"
+
+
+async def test_no_chain_acts_on_kept_results_after_ignore_earlier(newcomer, rules_2):
     service = await Service.deploy(newcomer, claims().compile())
     failed, event = await break_off(office := service.office, claims(), "pay")
-    guard = Address.parse(newcomer.settings["guard"])
-    calls = [(office.forwarder, "ResultForwarder", withdrawal)]
-    for to, contract, function in (
-        [(guard, "Guard", "stop"), (guard, "Guard", "resume")] if withdrawal == "guard" else calls
-    ):
-        await office.world.send(CallContract(to, load_contract(contract).encode_call(function)))
-    await office.world.advance(2)
+    retry, chains = await newcomer.insurer.retry(failed, event, AGGREGATOR), {10: OtherChain(office.chain)}
+    plan = (await newcomer.insurer.check(retry)).plan
+    assert await check_destination_policy(plan, 10, office.forwarder, chains) is None
+    await call(office, office.forwarder, "ResultForwarder", "ignoreEarlier")
+    assert "withdrawn" in (await check_destination_policy(plan, 10, office.forwarder, chains)).detail
+    assert await office.run(retry) == {}
     assert "has withdrawn them" in await newcomer.refusal(failed)
-    assert await office.run(await newcomer.insurer.retry(failed, event, AGGREGATOR)) == {}
     await service.release(claims(timeout="2m"))
     await office.run(await newcomer.retry(failed))
     assert await service.count_calls() == 2
+
+
+async def test_a_resume_stays_valid_after_its_aggregator_has_changed_its_account(newcomer, rules_2):
+    service, insurer = await Service.deploy(newcomer, claims().compile()), newcomer.insurer
+    (failed, event), (other, later) = [await break_off(service.office, claims()) for _ in range(2)]
+    retry = await insurer.retry(failed, event, AGGREGATOR)
+    machine = service.office.chain.state_machine
+    await call(service.office, machine, "WorkflowStateMachine", "setAggregators", [str(CONSUMER)])
+    assert await insurer.verdict(retry, event) is None
+    assert (
+        await insurer.verdict(await insurer.retry(other, later, AGGREGATOR), later)
+        is Reason.START_UNAUTHORIZED
+    )
 
 
 async def test_a_retry_waits_for_a_pending_call_and_makes_it_again_once_it_has_expired(newcomer, rules_2):

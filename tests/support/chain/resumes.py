@@ -23,6 +23,8 @@ from hourglass.chain.calls import CallContract, CheckPhaseTimeout
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.results import dependency_results, read_open_attempt
+from hourglass.chain.executions.resuming import objection_to_automatic_resume
+from hourglass.chain.executions.retries import find_retried
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal
 from hourglass.testing.chain_under_test import OTHER_SET, OTHER_SET_ID, THIRD_PARTY
@@ -245,3 +247,9 @@ async def dismiss(office: Office, event, is_dismissed: bool = True) -> None:
     starter = dismissal_address("cover", event.transaction_hash, event.index)
     data = load_contract("Deliveries").encode_call("setStarter", str(starter), is_dismissed)
     await office.world.send(CallContract(office.insurer.deliveries, data))
+
+
+async def predict(office: Office, last):
+    view = await office.chain.execution(last)
+    executions = [*reversed(await find_retried(office.chain, view.payload)), view]
+    return await objection_to_automatic_resume(office.chain, executions, office.insurer.accounts)

@@ -1,6 +1,7 @@
 """An operator continues an execution that has acted: it signs the kept results again, and runs only the rest."""
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from itertools import count
 
 import pytest
@@ -19,6 +20,7 @@ from support.chain.resumes import (
     following,
     new_workflow,
     open_memory_office,
+    predict,
     returning,
     two_steps,
 )
@@ -29,8 +31,7 @@ from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.executions.past_consumers import SETUP_S
-from hourglass.chain.executions.resuming import objection_to_automatic_resume
-from hourglass.chain.executions.retries import Repetition, find_repetition, find_retried
+from hourglass.chain.executions.retries import Repetition, find_repetition
 from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import build_phase_definition
@@ -39,7 +40,13 @@ from hourglass.workflow.execution.recovery import MAX_AUTOMATIC_RESUMES
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.release import with_release
 from hourglass.workflow.rules import Rules
-from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, MAX_OWED_AGE_S, encode_event_payload
+from hourglass.workflow.starting_event import (
+    MAX_EVENT_AGE_S,
+    MAX_OWED_AGE_S,
+    PHASE_COMPLETED_TOPIC,
+    StartingEvent,
+    encode_event_payload,
+)
 from messages.types import PhaseRequest
 
 REFUSED = Reason.START_UNAUTHORIZED
@@ -50,12 +57,6 @@ async def office() -> AsyncIterator[Office]:
     with following(Rules.CHECKED):
         async with open_memory_office(claims()) as office:
             yield office
-
-
-async def predict(office: Office, last):
-    view = await office.chain.execution(last)
-    executions = [*reversed(await find_retried(office.chain, view.payload)), view]
-    return await objection_to_automatic_resume(office.chain, executions, office.insurer.accounts)
 
 
 # ── What is kept ──
@@ -381,6 +382,77 @@ async def test_a_listed_aggregator_resumes_a_marked_workflow_that_was_not_cancel
     assert await insurer.verdict(retry, event) is (obstacle and REFUSED)
 
 
+async def test_only_the_owner_resumes_with_a_version_whose_new_phase_could_pay_again(office):
+    def version(*paying: str) -> Workflow:
+        flow = new_workflow()
+        phases = [flow.immediate(name=name, **OWED)(calling(name)) for name in paying]
+        flow.immediate(name="close", after=phases, **OWED)(calling("close"))
+        return flow
+
+    failed, event = await break_off(office, version("pay"))
+    await office.insurer.register(with_release(version("pay").compile(), bytes(32)))
+    assert await predict(office, failed) is None, "new code alone changes no phase"
+    await office.publish(version("pay", "pay_vip"))
+    assert (await predict(office, failed)).is_final
+    retry = await office.insurer.retry(failed, event, AGGREGATOR)
+    assert await office.run(retry) == {}
+    await office.run(await office.insurer.call("restart", retry))
+    assert office.effects == {"pay": 1, "pay_vip": 1, "close": 1}
+
+
+@pytest.mark.parametrize(
+    ("terms", "wait", "outage_s", "is_resumed"),
+    [
+        (EXPIRING, "5m", 600, True),
+        (EXPIRING, "5m", 20 * MAX_EVENT_AGE_S, False),
+        (EXPIRING, "1d", MAX_EVENT_AGE_S, True),
+        (OWED, "5m", 20 * MAX_EVENT_AGE_S, True),
+    ],
+    ids=["short outage", "long outage", "as long as a phase between may take", "owed"],
+)
+async def test_an_aggregator_decides_no_expiring_call_on_an_outdated_value(
+    office, terms, wait, outage_s, is_resumed
+):
+    flow = new_workflow()
+    price = flow.immediate(name="price", timeout="1m")(returning(lambda: 100))
+    approve = flow.immediate(name="approve", after=[price], **terms | {"timeout": wait})(calling("approve"))
+    flow.immediate(name="close", after=[approve], **terms)(calling("close"))
+    failed, event = await break_off(office, flow)
+    await office.world.advance(outage_s)
+    assert (await predict(office, failed) is None) is is_resumed
+    retry = await office.insurer.retry(failed, event, AGGREGATOR)
+    assert bool(await office.run(retry)) is is_resumed
+    if not is_resumed:
+        await office.run(await office.insurer.call("restart", retry))
+    assert office.effects == {"approve": 1, "close": 1}
+
+
+@pytest.mark.parametrize(
+    ("terms", "starter", "is_resumed"),
+    [(EXPIRING, None, False), (EXPIRING, UNLISTED, True), (OWED, None, True)],
+    ids=["observed afresh", "started by a third party", "kept"],
+)
+async def test_an_aggregator_does_not_contradict_a_result_that_has_started_another_workflow(
+    office, terms, starter, is_resumed
+):
+    failed, _ = await break_off(office, claims(terms), "pay")
+    topics = PHASE_COMPLETED_TOPIC, failed, *[bytes(32)] * 4
+    result = StartingEvent(office.chain.state_machine, bytes(32), 0, topics, b"")
+    payer = await office.world.register_workflow(replace(claims().compile(), name="payer"))
+    await office.world.execute(payer, encode_event_payload(result), starter)
+    assert (await predict(office, failed) is None) is is_resumed
+
+
+@pytest.mark.parametrize("has_result", [True, False])
+async def test_an_aggregator_does_not_resume_an_event_that_was_executed_by_hand(office, has_result):
+    failed, event = await break_off(office, claims(), "pay")
+    by_hand = await office.world.execute(office.insurer.version, encode_event_payload(event))
+    assert not (await predict(office, failed)).is_final
+    await office.run(by_hand, [] if has_result else ["rain"])
+    objection = await predict(office, failed)
+    assert objection.is_final if has_result else objection is None
+
+
 async def test_aggregators_leave_retries_to_the_owner(office):
     execution, event = await break_off(office, claims())
     for _ in range(MAX_AUTOMATIC_RESUMES):
@@ -404,26 +476,29 @@ async def test_an_aggregator_cannot_make_a_branch_act_against_one_that_may_have_
 
 
 @pytest.mark.parametrize(
-    ("terms", "withheld", "age_s", "expected"),
+    ("terms", "result", "age_s", "expected"),
     [
-        (OWED, "pay", 29 * MAX_EVENT_AGE_S, None),
-        (EXPIRING, "close", 29 * MAX_EVENT_AGE_S, None),
-        (EXPIRING, "pay", MAX_EVENT_AGE_S // 2, None),
-        (EXPIRING, "pay", MAX_EVENT_AGE_S, Reason.EVENT_TOO_OLD),
-        (OWED, "close", MAX_OWED_AGE_S, Reason.EVENT_TOO_OLD),
+        (OWED, b"", 29 * MAX_EVENT_AGE_S, None),
+        (EXPIRING, PAYOUT, 29 * MAX_EVENT_AGE_S, None),
+        (EXPIRING, b"", MAX_EVENT_AGE_S // 2, None),
+        (EXPIRING, b"", MAX_EVENT_AGE_S, Reason.EVENT_TOO_OLD),
+        (OWED, PAYOUT, MAX_OWED_AGE_S, Reason.EVENT_TOO_OLD),
     ],
     ids=["owed", "half done", "same day", "next day", "after 30 days"],
 )
 @pytest.mark.parametrize("starter", [AGGREGATOR, None], ids=["aggregator", "owner"])
 async def test_work_that_is_owed_or_half_done_is_resumed_for_30_days_with_the_same_release(
-    office, terms, withheld, age_s, expected, starter
+    office, terms, result, age_s, expected, starter
 ):
     insurer = office.insurer
-    await insurer.register(with_release(claims(terms).compile(), bytes(32)))
+    flow = new_workflow()
+    first = flow.immediate(name="first", **terms)(calling("first"))
+    flow.immediate(name="second", after=[first], **terms)(calling("second"))
+    await insurer.register(with_release(flow.compile(), bytes(32)))
     await office.world.advance(1)
     failed = await insurer.start(event := await insurer.emit())
-    await insurer.complete(failed, RAINFALL, *[PAYOUT] * (withheld == "close"))
-    await office.run(failed, [withheld])
+    await insurer.complete(failed, result)
+    await office.run(failed, ["second"])
     await office.world.advance(age_s)
     assert await insurer.verdict(await insurer.retry(failed, event, starter), event) is expected
 
