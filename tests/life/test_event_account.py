@@ -152,6 +152,22 @@ def test_without_rules_a_call_that_a_late_delivery_skips_is_lost(paused_s, outco
     play(workflows.two_steps, script, min(Rules))
 
 
+def test_a_dismissed_event_stays_in_progress_while_its_owed_call_can_act():
+    async def script(world):
+        with changed(world.service, is_paused=True):
+            world.service.emit(1)
+            await world.stay_awake(MINUTE)
+            (event,) = (await read(world)).events.entries
+            assert event.dismiss_command == ""
+            await dismiss(world, event)
+            health = await read(world)
+            assert (outcomes(health), health.state) == ([IN_PROGRESS], UNHEALTHY)
+        await world.stay_awake(3 * MINUTE)
+        assert (world.service.count(cover.pay(1)), outcomes(await read(world))) == (1, [ACTED])
+
+    play(workflows.payer, script)
+
+
 def test_an_event_that_no_aggregator_starts_is_lost_only_at_the_end_of_its_life():
     async def script(world):
         async with stopped(world.aggregators):

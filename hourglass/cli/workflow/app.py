@@ -496,8 +496,8 @@ async def cancel(
     insured execution gets no payout, and its fees are refunded by `hourglass cover withdraw`.
 
     Dismiss an event before you serve it by hand. Aggregators then start it no more, and `hourglass status` does not
-    count it as lost. The command first shows which of its calls have acted, and which are certified and can still act.
-    A dismissal cannot stop those.
+    count it as lost. The command first shows which of its calls have acted. It refuses while a certified call can still
+    act, because anyone can deliver that call.
     """
     if dismiss:
         from hourglass.cli.workflow.dismiss import dismiss_events

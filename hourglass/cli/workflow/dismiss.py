@@ -3,8 +3,11 @@
 import re
 from collections.abc import Iterator, Sequence
 
+import typer
+
 from hourglass.cli.common.arguments import resolve_and_show
 from hourglass.cli.common.context import Context
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import require_consent
 from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.common.terminal_text import sanitize_for_terminal
@@ -12,6 +15,7 @@ from hourglass.extensions.services.events.facts import Delivery
 from hourglass.extensions.services.rules.events import name_event
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.services.dismissing import (
+    OPEN_CALL_ADVICE,
     Dismissal,
     EventName,
     dismiss,
@@ -24,8 +28,8 @@ from hourglass.workflow.streams.actions import decode_calls, holds_calls, is_owe
 
 EVENT = re.compile(r"0x([0-9a-fA-F]{64})(?::([0-9]{1,10}))?")
 CANNOT_STOP = (
-    "A dismissal cannot stop a certified result: anyone can deliver it, and aggregators keep trying. Do not repeat "
-    "those calls by hand."
+    "A dismissal cannot stop a certified result: anyone can deliver it, and aggregators keep trying. Do not repeat its "
+    "work by hand."
 )
 
 
@@ -60,9 +64,11 @@ async def dismiss_events(
         )
     for gap in plan.gaps:
         print_warning(gap)
+    for objection in plan.spared:
+        print_warning(f"{objection} It is not dismissed. {OPEN_CALL_ADVICE}")
     if not plan.dismissals:
-        context.print_rows(f"No event of {plan.workflow} is known to be lost.", [])
-        return
+        context.print_rows(f"{plan.workflow} has no lost event that can be dismissed.", [])
+        raise typer.Exit(Exit.FAILED if plan.spared else Exit.FINE)
     labels = CallNames.of_project(payer.chain.chain_id)
     for line in (line for dismissal in plan.dismissals for line in describe_dismissal(dismissal, labels)):
         print_note(sanitize_for_terminal(line))
@@ -72,7 +78,8 @@ async def dismiss_events(
     count = len(plan.dismissals)
     require_consent("Dismiss this event?" if count == 1 else f"Dismiss these {count:,} events?", yes)
     dismissals = await dismiss(payer, plan)
-    if any(delivery.key not in shown for dismissal in dismissals for delivery in dismissal.can_still_act):
+    has_new_result = any(delivery.key not in shown for each in dismissals for delivery in each.can_still_act)
+    if has_new_result:
         print_warning(f"A further result was certified before the dismissal. {CANNOT_STOP}")
     rows = [
         {
@@ -84,6 +91,8 @@ async def dismiss_events(
         for each in dismissals
     ]
     context.print_rows(f"Dismissed events of {plan.workflow}", rows)
+    if plan.spared or has_new_result:
+        raise typer.Exit(Exit.FAILED)
 
 
 def describe_dismissal(dismissal: Dismissal, names: Names) -> Iterator[str]:
@@ -93,9 +102,7 @@ def describe_dismissal(dismissal: Dismissal, names: Names) -> Iterator[str]:
     yield f"{name_event(event)} is {state}. {names.explain(event.detail)}".strip()
     yield from (f"  Has acted: {_describe(each, names)}" for each in dismissal.acted)
     yield from (f"  Can still act: {_describe(each, names)}" for each in dismissal.can_still_act)
-    if dismissal.history.is_unread:
-        yield "  More of its results may have acted, or still can. Check its executions with `hourglass why`."
-    elif not (dismissal.acted or dismissal.can_still_act):
+    if not (dismissal.acted or dismissal.can_still_act):
         yield "  Nothing has acted, and no certified result awaits its delivery."
     yield from (f"  Execution 0x{each.hex()} will be cancelled." for each in dismissal.running)
 

@@ -108,6 +108,7 @@ class ServiceEvent:
     retry_command: str = ""
     """The command that serves a lost event, or "" if there is none."""
     dismiss_command: str = ""
+    """The command that gives the event up, or "" while one of its certified calls can still act."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the event's object in `hourglass status --check -o json`."""

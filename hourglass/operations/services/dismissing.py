@@ -1,7 +1,7 @@
 """Gives events up, so that no aggregator starts them again and they no longer count as lost."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from hourglass.chain.executions.dismissals import dismissal_address
@@ -12,6 +12,7 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventHistory, TriggerLog
 from hourglass.extensions.services.events.reader import AccountReading
 from hourglass.extensions.services.health import EventOutcome, ServiceEvent
+from hourglass.extensions.services.rules.events import name_event
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.payer import Payer
 from hourglass.operations.safe_mode import is_for_safe
@@ -21,6 +22,10 @@ from hourglass.settings.usage_errors import invalid_config_error, unknown_name_e
 from hourglass.workflow.identifiers import ExecutionId, TxHash
 from hourglass.workflow.starting_event import decode_event_payload
 
+OPEN_CALL_ADVICE = (
+    "Remove what holds the call up, and let it act. To drop it instead, follow the manual's page "
+    "developers/schedules#replace-a-call-that-can-never-succeed. Do not repeat it by hand."
+)
 STATUS_ADVICE = "`hourglass status` lists the events that are lost or in progress."
 
 
@@ -53,6 +58,19 @@ class Dismissal:
         """The certified results that await their delivery, which no dismissal prevents."""
         return [each for each in self.history.deliveries if each.state is DeliveryState.PENDING]
 
+    @property
+    def objection(self) -> str:
+        """Why the event must not be dismissed, as a sentence, or "". Its author would serve it a second time."""
+        subject = name_event(self.event)
+        if self.history.is_unread:
+            return f"{subject} could not be read in full, so it may have a call that can still act."
+        for call in (each for each in self.history.deliveries if each.is_open_call):
+            return (
+                f"{subject} has certified calls that can still act, from phase {call.name!r} of execution "
+                f"{call.execution.label}. Anyone can deliver them, so a dismissal would not stop them."
+            )
+        return ""
+
 
 class DismissalPlan(NamedTuple):
     """The events of one workflow to give up."""
@@ -61,6 +79,8 @@ class DismissalPlan(NamedTuple):
     dismissals: list[Dismissal]
     gaps: tuple[str, ...]
     """A sentence for each part of the account that could not be read."""
+    spared: tuple[str, ...] = ()
+    """A sentence for each lost event that cannot be dismissed yet."""
 
 
 async def plan_for_execution(payer: Payer, execution_id: ExecutionId) -> DismissalPlan:
@@ -91,8 +111,12 @@ async def plan_for_events(
     reading = await _read_account(payer, workflow)
     dismissals = _list_dismissals(reading)
     chosen = [_find(dismissals, name, reading) for name in names]
-    chosen += [each for each in dismissals.values() if lost and each.event.outcome is EventOutcome.LOST]
-    return DismissalPlan(workflow, list({each.history.log: each for each in chosen}.values()), reading.gaps)
+    all_lost = [each for each in dismissals.values() if lost and each.event.outcome is EventOutcome.LOST]
+    chosen += [each for each in all_lost if not each.objection]
+    spared = tuple(each.objection for each in all_lost if each.objection)
+    return DismissalPlan(
+        workflow, list({each.history.log: each for each in chosen}.values()), reading.gaps, spared
+    )
 
 
 async def dismiss(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
@@ -126,17 +150,9 @@ async def _cancel_running(payer: Payer, dismissals: Sequence[Dismissal]) -> None
 
 
 async def _read_again(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
-    """Return the planned events as they are now. A result that was lost stays so, although it is no longer examined."""
-    current, dismissals = _list_dismissals(await _read_account(payer, plan.workflow)), []
-    for planned in plan.dismissals:
-        dismissal = current.get(planned.history.log, planned)
-        known = {each.key: each for each in planned.history.deliveries}
-        deliveries = tuple(
-            known.get(each.key, each) if each.state is DeliveryState.PENDING else each
-            for each in dismissal.history.deliveries
-        )
-        dismissals.append(replace(dismissal, history=replace(dismissal.history, deliveries=deliveries)))
-    return dismissals
+    """Return the planned events as they are now."""
+    current = _list_dismissals(await _read_account(payer, plan.workflow))
+    return [current.get(each.history.log, each) for each in plan.dismissals]
 
 
 async def _read_account(payer: Payer, workflow: str) -> AccountReading:
@@ -178,6 +194,14 @@ def _find(dismissals: dict[TriggerLog, Dismissal], name: EventName, reading: Acc
     if (outcome := found[0].event.outcome) in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED):
         state = "has acted" if outcome is EventOutcome.ACTED else "needed no action"
         raise invalid_config_error(f"{subject} has an event that {state}, so there is nothing to dismiss.")
+    if objection := found[0].objection:
+        error = invalid_config_error(objection)
+        error.advice = (
+            "Run the command again, which continues the reading."
+            if found[0].history.is_unread
+            else OPEN_CALL_ADVICE
+        )
+        raise error
     return found[0]
 
 

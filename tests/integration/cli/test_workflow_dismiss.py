@@ -58,17 +58,24 @@ async def test_status_gives_each_event_one_outcome_and_prints_the_commands_that_
     await insurer.emit(b"during the pause")
     await insurer.call("setPaused", False)
     failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
-    await insurer.complete(running := await insurer.start(await insurer.emit()), RAINFALL, PAYOUT)
+    owing = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL, PAYOUT)
+    await insurer.complete(running := await insurer.start(await insurer.emit()), RAINFALL)
 
     counts, (*lost, waiting) = await read_account(author)
-    assert counts == [1, 1, 1, 3, 0]
-    assert [each["reason"] for each in lost] == ["event_too_long", "service_stopped", "quorum_not_reached"]
+    assert counts == [1, 1, 1, 4, 0]
+    assert [each["reason"] for each in lost] == [
+        "event_too_long",
+        "service_stopped",
+        *["quorum_not_reached"] * 2,
+    ]
+    assert lost[3]["dismiss"] is None
     assert lost[2]["retry"] == f"hourglass workflow retry 0x{failed.hex()}"
 
     before = await chain.head()
     unconfirmed = await author.run(*waiting["dismiss"].split()[1:])
-    assert (unconfirmed.exit_code, "Can still act" in unconfirmed.stderr) == (2, True)
-    for execution, account, text in ((acted, None, "has acted"), (failed, THIRD_PARTY, "creator")):
+    assert (unconfirmed.exit_code, "will be cancelled" in unconfirmed.stderr) == (2, True)
+    refusals = (acted, None, "has acted"), (failed, THIRD_PARTY, "creator"), (owing, None, "can still act")
+    for execution, account, text in refusals:
         refused = await author.run(
             "workflow", "cancel", "--dismiss", f"0x{execution.hex()}", "-y", account=account
         )
@@ -76,12 +83,18 @@ async def test_status_gives_each_event_one_outcome_and_prints_the_commands_that_
     assert await chain.head() == before
 
     (row,) = json.loads((await run_printed(author, waiting["dismiss"], "--yes")).stdout)
-    assert (row["acted"], "'pay'" in row["can still act"]) == ("", True)
+    assert (row["acted"], row["can still act"]) == ("", "")
     assert (await chain.execution(running)).status is ExecutionStatus.CANCELLED
     await run_printed(author, lost[0]["dismiss"], "--yes")
-    assert (await read_account(author))[0] == [1, 1, 0, 2, 2]
-    await run_printed(author, "hourglass workflow cancel --dismiss --workflow cover --lost --yes")
-    assert await read_account(author) == ([1, 1, 0, 0, 4], [])
+    assert (await read_account(author))[0] == [1, 1, 0, 3, 2]
+    all_lost = "hourglass workflow cancel --dismiss --workflow cover --lost --yes"
+    assert (await author.run(*all_lost.split()[1:])).exit_code == 1
+    assert (await read_account(author))[0] == [1, 1, 0, 1, 4]
+    number = await deliveries.get_execution_number(owing)
+    await insurer.world.send(deliveries.build_call("deliver", owing, PAY, number, PAYOUT))
+    (row,) = json.loads((await run_printed(author, all_lost)).stdout)
+    assert "'pay'" in row["acted"]
+    assert await read_account(author) == ([1, 1, 0, 0, 5], [])
 
     before = await chain.head()
     await run_printed(author, lost[2]["dismiss"], "--yes")

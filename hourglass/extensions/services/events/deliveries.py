@@ -1,7 +1,7 @@
 """Reads what has become of the results of a service's events, at their consumers on every chain."""
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -38,6 +38,8 @@ from hourglass.workflow.streams.actions import decode_calls, holds_calls, is_owe
 
 MAX_EXAMINED = 25
 """The most undelivered results that one reading examines one by one. The others take turns."""
+UNTRUSTED_STARTER_ERRORS = "InitiatorNotTrusted", "StartedByStranger"
+"""The refusals that end once the schedule is trusted, after which anyone can deliver the result."""
 MAX_BATCH_BYTES = 24_000
 """The calldata of one batch of views, whose creation code must stay below 49,152 bytes (EIP-3860)."""
 
@@ -173,8 +175,11 @@ class DeliveryReader:
             )
         return found
 
-    async def examine(self, pending: Sequence[Delivery]) -> list[Delivery]:
-        """Return these undelivered results, each with its state and its obstacle."""
+    async def examine(self, pending: Sequence[Delivery], dismissed: Set[str]) -> list[Delivery]:
+        """Return these undelivered results, each with its state and its obstacle.
+
+        `dismissed` has the keys of those for which it no longer matters why they were lost, or whether they are void.
+        """
         known = [each for each in pending if each.execution.start.execution not in self.unread]
         voids = await self._ask_forwarders(known)
         turns = []
@@ -183,6 +188,8 @@ class DeliveryReader:
                 self._record(each, DeliveryState.VOID, None)
             elif voids.get(each.key) is False and (expiry := await self._find_expiry(each)):
                 self._record(each, DeliveryState.LOST, expiry)
+            elif each.key in dismissed and self.memory.recall(self.window, f"lost {each.key}"):
+                self._record(each, DeliveryState.LOST, None)
             elif not holds_calls(each.result) and self.memory.recall(self.window, each.key):
                 self.memory.put(_Finding(DeliveryState.VOID, None, 0, 0), _Finding, each.key)
             elif (finding := self._finding_of(each)) is None or not self._is_final(finding):
@@ -281,10 +288,12 @@ class DeliveryReader:
             if _block_of(delivery, PhaseCompleted) < self.window.head.number - REORG_DEPTH:
                 self.memory.remember(self.window, delivery.key, True)
             return DeliveryState.VOID, None
-        is_lost = refusal.outcome in (RefusalOutcome.HOPELESS, RefusalOutcome.DECLINED)
-        return DeliveryState.LOST if is_lost else DeliveryState.PENDING, describe_refusal(
-            refusal, delivery.result
-        )
+        obstacle = describe_refusal(refusal, delivery.result)
+        is_final = refusal.outcome in (RefusalOutcome.HOPELESS, RefusalOutcome.DECLINED)
+        if not is_final or refusal.error.startswith(UNTRUSTED_STARTER_ERRORS):
+            return DeliveryState.PENDING, obstacle
+        self.memory.remember(self.window, f"lost {delivery.key}", True)
+        return DeliveryState.LOST, obstacle
 
     async def _check_age(
         self, delivery: Delivery, consumer: Address

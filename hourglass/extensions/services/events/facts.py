@@ -25,7 +25,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, StartingEvent, is_phase_result_log
-from hourglass.workflow.streams.actions import split_terms
+from hourglass.workflow.streams.actions import holds_calls, split_terms
 
 ACCOUNT_DAYS = 62
 """The days before today that the account covers. An event can be retried for 30 of them."""
@@ -177,6 +177,11 @@ class Delivery:
     def name(self) -> str:
         """The phase's name."""
         return self.execution.name_of(self.phase)
+
+    @property
+    def is_open_call(self) -> bool:
+        """True if the result is calls that can still act. Anyone can deliver them, so no dismissal stops them."""
+        return self.state is DeliveryState.PENDING and holds_calls(self.result)
 
     @property
     def key(self) -> str:

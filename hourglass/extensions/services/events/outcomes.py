@@ -48,8 +48,12 @@ def judge_event(history: EventHistory, now: int) -> ServiceEvent:
 
 def _decide(history: EventHistory, now: int) -> _Verdict:
     running = [each for each in history.executions if each.is_running]
-    if history.is_dismissed and not running and (history.is_unread or _is_unfinished(history)):
-        return _Verdict(EventOutcome.DISMISSED)
+    calls = [each for each in history.deliveries if each.is_open_call]
+    if history.is_dismissed and not running:
+        if calls and not history.is_unread:
+            return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, calls)), ()))
+        if not calls and (history.is_unread or _is_unfinished(history)):
+            return _Verdict(EventOutcome.DISMISSED)
     if history.is_unread:
         return _Verdict(EventOutcome.IN_PROGRESS, Reason.HEALTH_UNKNOWN, "It has not been read in full.")
     deliveries, need = _open_deliveries(history), history.need
@@ -64,7 +68,7 @@ def _decide(history: EventHistory, now: int) -> _Verdict:
         return _Verdict(EventOutcome.IN_PROGRESS, *delay or ())
     is_cancelled = need.step is Step.DISMISSED and not _is_served_by_hand(history)
     if not is_cancelled and (loss := _find_lost_work(history) or next(map(_describe_delivery, lost), None)):
-        remark = " Another of its results can still be delivered." * bool(pending)
+        remark = " Another of its results can still be delivered, so do not repeat that one." * bool(pending)
         return _Verdict(EventOutcome.LOST, loss[0], loss[1] + remark)
     if pending:
         return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, pending)), ()))
@@ -250,6 +254,8 @@ def _retry_command(history: EventHistory) -> str:
 
 
 def _dismiss_command(history: EventHistory) -> str:
+    if any(each.is_open_call for each in history.deliveries):
+        return ""
     if history.executions:
         return f"hourglass workflow cancel --dismiss {history.executions[-1].label}"
     event = f"0x{history.log.transaction.hex()}" + ("" if history.is_alone else f":{history.log.log_index}")

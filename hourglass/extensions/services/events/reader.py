@@ -194,10 +194,10 @@ class _Audit:
 
     async def _complete(self, history: EventHistory) -> EventHistory:
         """Add the event's dismissal, the causes of its failures, and its need."""
+        if history.is_unread:
+            return history
         try:
             history = await self.needs.add_dismissal(history)
-            if history.is_unread:
-                return history
             executions = [await self._explain(each, history) for each in history.executions]
             return await self.needs.add_need(replace(history, executions=tuple(executions)))
         except LookupsSpentError:
@@ -218,9 +218,15 @@ class _Audit:
             delivery
             for history in self.histories.values()
             for delivery in history.deliveries
-            if delivery.state is DeliveryState.PENDING and not history.is_dismissed
+            if delivery.state is DeliveryState.PENDING and (delivery.is_open_call or not history.is_dismissed)
         ]
-        examined = {each.key: each for each in await self.deliveries.examine(pending)}
+        dismissed = {
+            each.key
+            for history in self.histories.values()
+            if history.is_dismissed
+            for each in history.deliveries
+        }
+        examined = {each.key: each for each in await self.deliveries.examine(pending, dismissed)}
         for log, history in self.histories.items():
             deliveries = tuple(examined.get(each.key, each) for each in history.deliveries)
             is_unread = any(each.execution.start.execution in self.deliveries.unread for each in deliveries)

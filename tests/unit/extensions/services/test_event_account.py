@@ -35,7 +35,7 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.reports import MemoryReports
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
-from hourglass.workflow.definition import Consumer, WorkflowDefinition
+from hourglass.workflow.definition import Consumer, FailurePolicy, WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.rules import Rules
@@ -181,13 +181,25 @@ async def test_a_reorg_undoes_a_delivery_and_an_event(service):
     assert await service.outcomes() == []
 
 
-async def test_a_failure_after_the_last_delivery_is_only_a_note(service):
-    insurer = service.insurer
+async def test_an_optional_phase_that_fails_after_the_last_delivery_is_only_a_note(service):
+    insurer, audit = service.insurer, build_phase_definition("audit", PAY, on_failure=FailurePolicy.CONTINUE)
+    await insurer.register(replace(cover(), phases=(*cover().phases[:2], audit)))
+    await insurer.set_consumer(PAY, CONSUMER)
     await service.deliver(await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL, PAYOUT))
     health = await service.health()
     assert [each.outcome for each in health.events.entries] == [ACTED]
     assert Reason.QUORUM_NOT_REACHED not in [each.reason for each in health.problems]
     assert ["'audit'" in note for note in health.notes] == [True]
+
+
+async def test_an_execution_that_fails_after_its_delivery_is_lost_without_a_command_that_would_repeat_it(
+    service,
+):
+    insurer = service.insurer
+    await service.deliver(await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL, PAYOUT))
+    await insurer.world.advance(31 * DAY)
+    (event,) = await service.events()
+    assert (event.outcome, event.retry_command, "Do not repeat" in event.detail) == (LOST, "", True)
 
 
 async def test_a_retry_or_the_creators_own_execution_serves_a_lost_event(service):
