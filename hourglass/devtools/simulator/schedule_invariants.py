@@ -210,6 +210,7 @@ class ScheduleChecker:
                 if (
                     log.emitter == schedule
                     and (decoded := contract.event(list(log.topics), log.data)) is not None
+                    and decoded[0] not in ("PausedSet", "LimitsSet")
                 ):
                     yield mined, *decoded
 
