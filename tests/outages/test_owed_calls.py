@@ -10,8 +10,8 @@ from life.world import LAUNCHED_S
 from hourglass.workflow.rules import Rules
 from outages.actions import LONG_REBOOT_S, reboot_in_turn, reboot_together, stopped, without_money
 from outages.outcomes import assert_served, assert_served_or_reported, is_unhealthy
-from outages.rig import cover, play
-from outages.workflows import claims, payer, responder, two_steps
+from outages.rig import COVER, cover, play
+from outages.workflows import answered, claims, payer, responder, two_steps
 
 under_both_rules = pytest.mark.parametrize(
     "rules", [Rules.CHECKED, Rules.UNSTATED], ids=["rules 2", "no rules"]
@@ -96,7 +96,7 @@ def test_the_market_is_resumed_after_an_outage_over_the_end_of_the_wait(rules):
         world.service.emit(1)
         await world.sleep(59 * MINUTE)
         await reboot_together(world, world.operators, 10 * MINUTE)
-        # A new attempt evaluates the condition again, and so may wait for another hour.
+        # Without `rules`, a new attempt evaluates the condition again, and so may wait for another hour.
         await assert_served_or_reported(world, rules, cover.pause(), cover.resume(), within_s=80 * MINUTE)
 
     play(partial(responder, "65m"), script, rules)
@@ -136,6 +136,19 @@ def test_an_owed_delivery_waits_20_days_for_its_target_across_restarts(rules):
         await assert_served_or_reported(world, rules, cover.pay(1), within_s=HOUR + 10 * MINUTE)
 
     play(payer, script, rules)
+
+
+def test_a_wait_sees_its_answer_although_the_execution_starts_20_days_later():
+    async def script(world):
+        async with without_money(world):
+            await world.sleep(30)
+            world.service.emit(1)
+            await world.sleep(2 * MINUTE)
+            world.chain.emit(COVER, "Answered(uint256)", 1)
+            await world.sleep(20 * DAY)
+        await assert_served(world, cover.pay(1))
+
+    play(answered, script)
 
 
 def test_an_execution_continues_after_a_missed_table():

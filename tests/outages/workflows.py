@@ -10,10 +10,11 @@ from hourglass import (
     any_of,
     at_time,
     call_returns_true,
+    chain_event,
     delivered,
     stake_weighted_median,
 )
-from outages.rig import FORWARDER, cover
+from outages.rig import COVER, FORWARDER, cover
 
 OWED = {"deliver_to": FORWARDER, "calls_expire": "never"}
 
@@ -88,6 +89,25 @@ def two_steps(check=accept):
     async def pay(ctx: Context) -> Call:
         check(id_of(ctx))
         return cover.pay(id_of(ctx))
+
+    return workflow
+
+
+def answered():
+    """Pay if an answer comes within five minutes, and reject otherwise."""
+    workflow = on_opened("answered")
+
+    @workflow.immediate(timeout="2m")
+    async def amount(ctx: Context) -> int:
+        return 1
+
+    @workflow.when(chain_event(COVER, "Answered(uint256)", 1), after=[amount], timeout="5m", **OWED)
+    async def pay(ctx: Context) -> Call:
+        return cover.pay(id_of(ctx))
+
+    @workflow.otherwise(pay, **OWED)
+    async def reject(ctx: Context) -> Call:
+        return cover.reject(id_of(ctx))
 
     return workflow
 
