@@ -36,6 +36,7 @@ from hourglass.records.status_answers import (
 )
 from hourglass.records.story import Gate
 from hourglass.records.typed_results import decode_payload, decode_result
+from hourglass.workflow.conditions.stored_waits import has_lapsed
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution.events import (
     PhaseFailed,
@@ -46,6 +47,7 @@ from hourglass.workflow.execution.events import (
 from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.execution.watching import watches_present
 from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, PhaseIndex, TxHash
+from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.release import release_of
 from hourglass.workflow.review.drawing.diagram import format_duration, format_threshold
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
@@ -260,6 +262,8 @@ def _phase_state(gate: Gate, as_of: ChainTime, codes: Sequence[str]) -> DisplayS
     if status is PhaseStatus.ACTIVE and not planned.dependencies and watches_present(planned):
         return WATCHING
     completed = gate.execution.phase(gate.index).completed
+    if completed is not None and completed.result == SKIPPED_RESULT and has_lapsed(planned, completed.result):
+        return PHASES[PhaseStatus.SKIPPED]
     alarm = None if completed is None else decode_alarm(planned, completed.result)
     return PHASES[status] if alarm is None else alarm[0]
 

@@ -125,7 +125,10 @@ class NeedReader:
         return replace(history, need=need, executions=executions, is_retryable=is_retryable)
 
     async def _check_resume(self, need: Need, executions: Sequence[EventExecution]) -> Need:
-        """Return the need, or a loss if operators would never accept an aggregator's retry."""
+        """Return the need, or a loss if no aggregator may run the event again."""
+        if manual := next((each for each in executions if each.is_manual and each.run.results), None):
+            detail = f"{need.detail} It was then run by hand, as execution {manual.label}, which ends its recovery."
+            return replace(need, step=Step.LOST, detail=detail.strip())
         chain, views = self.window.chain, []
         earlier = [each for each in executions if each.run.results and not each.is_manual]
         if not earlier or self.sources.initiators is None:

@@ -217,6 +217,20 @@ async def test_a_retry_or_the_creators_own_execution_serves_a_lost_event(service
     assert await service.outcomes() == [ACTED, ACTED]
 
 
+@pytest.mark.parametrize("outcome", [ACTED, LOST])
+async def test_the_creators_own_execution_ends_the_wait_for_a_restart_once_it_has_a_result(service, outcome):
+    insurer = service.insurer
+    await insurer.fail(await insurer.start(event := await insurer.emit()))
+    assert await service.outcomes() == [IN_PROGRESS]
+    manual = await insurer.world.execute(insurer.version, encode_event_payload(event))
+    if outcome is LOST:
+        await insurer.fail(manual, RAINFALL)
+    else:
+        await insurer.complete(manual, RAINFALL, PAYOUT, b"")
+        await service.deliver(manual)
+    assert await service.outcomes() == [outcome]
+
+
 async def test_no_execution_of_a_third_party_hides_a_lost_event_or_invents_one(service):
     insurer = service.insurer
     event, failed = await service.lose()
