@@ -8,7 +8,7 @@ from life.launch import DAY, HOUR, MINUTE
 
 from hourglass import Call, Context, at_time, call_returns_true, not_
 from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.calls import CheckPhaseTimeout
+from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow
 from hourglass.chain.transactions.account import Account
 from hourglass.reasons import Reason
 from hourglass.workflow.handler.http import HttpRefusedError
@@ -16,7 +16,7 @@ from hourglass.workflow.rules import Rules
 from outages.actions import reboot_together
 from outages.outcomes import ABANDONED, describe, is_unhealthy
 from outages.rig import FORWARDER, cover, play
-from outages.workflows import OWED, claims, on_opened
+from outages.workflows import OWED, Bug, claims, on_opened
 
 STRANGER = Account(address_of(b"\x23" * 32), b"\x23" * 32)
 EXPIRING = {"deliver_to": FORWARDER, "calls_expire": "5m"}
@@ -155,3 +155,27 @@ def test_an_event_that_has_paid_by_its_authors_failure_policy_is_not_lost():
         assert ABANDONED not in world.alerts_since(), await describe(world)
 
     play(partial(optional_check, {"broken": True}), script)
+
+
+def test_an_event_that_its_author_has_run_by_hand_is_not_restarted():
+    bug = Bug(KeyError)
+
+    def build():
+        flow = on_opened("payer")
+
+        @flow.immediate(timeout="1m", attempts=1, **OWED)
+        async def pay(ctx: Context) -> Call:
+            bug(1)
+            return cover.pay(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        assert await world.wait_for(lambda: [each.status.name for each in world.executions] == ["FAILED"] * 2)
+        bug.is_fixed, failed = True, world.executions[0]
+        world.author._send(ExecuteWorkflow(failed.workflow_id, failed.payload))
+        await world.stay_awake(15 * MINUTE)
+        assert world.service.count(cover.pay(1)) == 1, await describe(world)
+
+    play(build, script)

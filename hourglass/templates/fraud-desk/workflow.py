@@ -86,6 +86,7 @@ async def freeze(ctx: Context) -> bytes:
     when=all_of(is_thief, delivered(freeze)),
     skip_if_unmet=True,
     timeout="2m",
+    on_failure="continue",
 )
 async def check(ctx: Context) -> bool:
     """Confirm that the account is frozen after the delivery."""

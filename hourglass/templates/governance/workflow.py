@@ -52,6 +52,7 @@ async def execute(ctx: Context) -> int:
     when=all_of(passed, delivered(execute)),
     skip_if_unmet=True,
     timeout="2m",
+    on_failure="continue",
 )
 async def check(ctx: Context) -> bool:
     """Confirm that the governor emitted `Executed` for the proposal."""

@@ -7,6 +7,7 @@ from hourglass.chain.block_time import require_block
 from hourglass.chain.executions.authorization import Accounts, Authorization
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.event_life import read_event_life_s
+from hourglass.chain.executions.other_starts import objection_to_manual_run
 from hourglass.chain.executions.resuming import objection_to_automatic_resume
 from hourglass.chain.executions.retries import as_retry_of
 from hourglass.chain.port import Chain, ExecutionView
@@ -31,6 +32,8 @@ MINING_MARGIN_S = 1_800
 """Time allowed for a start transaction to wait in the mempool, up to a third of the event's life."""
 FRESH_S = 120
 """The age up to which an event starts without further reads. Nobody has dismissed it yet, and operators check too."""
+MIN_RECHECK_S, RECHECKS_PER_AGE = 60, 50
+"""A resume that has to wait is judged again after a minute, or after this fraction of its event's age."""
 SERVED = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
 PENDING = replace(SERVED, may_restart=True)
 DISMISSED = StartRejection(Reason.EXECUTION_CANCELLED, "Its author has given the event up.", is_over=True)
@@ -76,10 +79,17 @@ class EventStart:
             return await self._replace_strangers(latest)
         event_time, now = await self._read_times()
         need = await self._find_need(found, event_time, now)
-        if rejection := self._check_need(need, event_time, now) or await self._check_resume(found, need):
-            last_own = next((each for each in reversed(found) if each.run.is_sponsored), latest)
-            return replace(rejection, execution=last_own.view.execution_id)
-        if is_running:
+        ready = self._check_need(need, event_time, now) or await self._simulate_next(latest)
+        # These checks search logs, so an event that waits for money does not repeat them.
+        if isinstance(ready, StartOccurrence):
+            ready = await self._check_successor(found, need, now - event_time) or ready
+        if isinstance(ready, StartOccurrence):
+            return ready
+        last_own = next((each for each in reversed(found) if each.run.is_sponsored), latest)
+        return replace(ready, execution=last_own.view.execution_id)
+
+    async def _simulate_next(self, latest: FoundRun) -> Prepared:
+        if latest.view.status is ExecutionStatus.RUNNING:
             return await self._replace(latest.view)
         if latest.run.results:
             retry = replace(self.occurrence, event=as_retry_of(latest.view.execution_id, self._event))
@@ -128,23 +138,39 @@ class EventStart:
             )
         return replace(PENDING, check_in_s=need.not_before - now) if now < need.not_before else None
 
-    async def _check_resume(self, found: Sequence[FoundRun], need: Need) -> StartRejection | None:
-        """Return a rejection if operators would refuse an aggregator's execution after these results."""
-        if not (with_results := [each.view for each in found if each.run.results]):
-            return None
-        reason = need.reason or Reason.RETRY_REFUSED
+    async def _check_successor(
+        self, found: Sequence[FoundRun], need: Need, age_s: int
+    ) -> StartRejection | None:
+        """Return a rejection if the author has run the event by hand, or if operators would refuse a resume."""
+        reason, with_results = (
+            need.reason or Reason.RETRY_REFUSED,
+            [each.view for each in found if each.run.results],
+        )
         if self.accounts is None:
             detail = f"{need.detail} This aggregator cannot resume it without `chain.deliveries`."
-            return StartRejection(reason, detail, is_over=True, is_abandoned=True)
-        if (
-            objection := await objection_to_automatic_resume(self.chain, with_results, self.accounts)
-        ) is None:
+            return StartRejection(reason, detail, is_over=True, is_abandoned=True) if with_results else None
+        version, owner = found[-1].version, await self.accounts.owner_of(self.occurrence.schedule)
+        objection = await objection_to_manual_run(
+            self.chain,
+            version.creator,
+            version.definition.name,
+            owner,
+            self._event,
+            BlockNumber(self.occurrence.at),
+        )
+        if objection is not None and objection.is_final:
+            return replace(SERVED, detail=objection.detail)
+        if objection is None and with_results:
+            objection = await objection_to_automatic_resume(self.chain, with_results, self.accounts)
+        if objection is None:
             return None
         if objection.is_final:
             return StartRejection(
                 reason, f"{need.detail} {objection.detail}", is_over=True, is_abandoned=True
             )
-        return replace(PENDING, detail=objection.detail, check_in_s=FRESH_S // 2)
+        return replace(
+            PENDING, detail=objection.detail, check_in_s=max(MIN_RECHECK_S, age_s // RECHECKS_PER_AGE)
+        )
 
     async def _follow(self, ended: ExecutionView, data: bytes) -> Prepared:
         ready = await self.simulate(data)

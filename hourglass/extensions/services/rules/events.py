@@ -15,6 +15,7 @@ from hourglass.extensions.services.rules.common import (
 from hourglass.extensions.services.rules.outlook import NOTE
 from hourglass.reasons import Reason
 
+SHORT_DIGITS = 12
 GAP_ADVICE = (
     "`hourglass status --watch` continues with each reading, and so does each run that keeps its cache."
 )
@@ -48,8 +49,9 @@ def note_harmless_failure(facts: ServiceFacts) -> Iterator[ServiceProblem]:
 
 
 def name_event(event: ServiceEvent) -> str:
-    """Return an event as the subject of a sentence."""
-    return f"The event in transaction 0x{event.transaction_hash.hex()}"
+    """Return an event as the subject of a sentence. If it has an execution, commands take that ID instead."""
+    digits = event.transaction_hash.hex()
+    return f"The event in transaction 0x{digits[:SHORT_DIGITS] + '…' if event.executions else digits}"
 
 
 def advise_on_loss(event: ServiceEvent) -> str:
