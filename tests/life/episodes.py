@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
-from hourglass.extensions.services.health import ServiceState
+from hourglass.extensions.services.health import EventOutcome, ServiceState
 from life import bill, money, oracle
 from life.author import ACCOUNT
 from life.call_events import (
@@ -306,7 +306,7 @@ async def handler_fails_between_successes(world, random):
         await expect(world, 2 * MINUTE, HEALTHY)
 
 
-async def expired_call_is_shown_for_a_day(world, random):
+async def expired_call_is_shown_until_dismissed(world, random):
     """No call is made for it when the target resumes, and a later event without a need does not hide it."""
     await serve(world, random)
     await world.watch(MINUTE)
@@ -316,9 +316,10 @@ async def expired_call_is_shown_for_a_day(world, random):
         await expect(world, 5 * MINUTE, UNHEALTHY, "call_expired")
     world.service.repeat_event()
     await expect(world, 2 * MINUTE, UNHEALTHY, "call_expired")
-    await world.sleep(22 * HOUR)
+    await world.sleep(2 * DAY)
     await expect(world, MINUTE, UNHEALTHY, "call_expired")
-    await world.sleep(3 * HOUR)
+    (lost,) = world.status.readings[-1][1].events.with_outcome(EventOutcome.LOST)
+    world.author.dismiss(lost)
     await expect(world, MINUTE, HEALTHY)
 
 
@@ -480,7 +481,7 @@ EPISODES = {
         "keeper", (brief_miss_is_forgotten, long_miss_stays_until_a_success, unmined_calls_expire)
     ),
     "expiring calls": Episode(
-        "guard", (call_acts_just_before_its_expiry, call_alone_is_lost, expired_call_is_shown_for_a_day)
+        "guard", (call_acts_just_before_its_expiry, call_alone_is_lost, expired_call_is_shown_until_dismissed)
     ),
     "failing handler": Episode("timer", (handler_fails_between_successes, first_transaction_is_lost)),
     "feed's deposit": Episode("price-oracle", (deposit_drains_to_its_reserve, first_transaction_is_lost)),
