@@ -13,6 +13,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.history import History
 from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
+from hourglass.workflow.streams.actions import split_terms
 from hourglass.workflow.streams.alarms import FIRST_BACKOFF_S, decode_found, fast_actions
 from hourglass.workflow.streams.latest import StreamValue
 from hourglass.workflow.streams.series import ContinuousPlan, alarm_plan_of
@@ -119,5 +120,8 @@ def _recent_alarms(history: History, current: ExecutionState, index: PhaseIndex)
 
 
 def _subject(value: bytes) -> bytes:
-    """Return what a value says about the work to do. A list names the work, whereas a number can drift forever."""
-    return b"" if len(value) == WORD_BYTES else value
+    """Return what a value says about the work to do. A list names the work, whereas a number can drift forever.
+
+    The terms before a list of calls are omitted, because they hold a date.
+    """
+    return b"" if len(value) == WORD_BYTES else split_terms(value)[1]

@@ -12,7 +12,7 @@ from hourglass.workflow.conditions.stored_waits import is_open_ended_wait, wait_
 from hourglass.workflow.conditions.trigger_conditions import ResultDelivered, leaves_of
 from hourglass.workflow.conditions.waiting import is_awaited
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution.holding import longest_hold_s
+from hourglass.workflow.execution.holding import hold_until, may_hold
 from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp
 
 
@@ -23,7 +23,7 @@ async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
     # Under overload most attempts end here, without a request.
     if known is not None and (workflow := source.known_workflow(known.workflow_id)) is not None:
         has_results = any(phase.completed for phase in known.phases.values())
-        if not longest_hold_s(workflow.definition, started, known.payload, has_results):
+        if not may_hold(workflow.definition, started, known.payload, has_results):
             return None
     if (execution := await source.chain.execution(started.execution_id)) is None:
         raise ChainError(
@@ -33,9 +33,9 @@ async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
     has_results = (
         bool(execution.resolved) if known is None else any(each.completed for each in known.phases.values())
     )
-    until = execution.started_at + longest_hold_s(
-        workflow.definition, started, execution.payload, has_results
-    )
+    if not may_hold(workflow.definition, started, execution.payload, has_results):
+        return None
+    until = hold_until(workflow.definition, started, execution.started_at)
     # A third party's executions would otherwise fill this node's memory for free.
     if until <= execution.as_of or not await source.causes.is_sponsored(started.execution_id):
         return None

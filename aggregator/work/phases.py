@@ -27,10 +27,9 @@ from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.tracing import AttemptSpans
 from aggregator.work.base import Work
 from aggregator.work.phase_admission import PhaseTicket
-from aggregator.work.roll_call import PROBE_ATTEMPT
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.evidence import Equivocation
-from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.slots import PROBE_ATTEMPT, ObservationSlot
 from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.common.bounded_cache import BoundedCache

@@ -13,17 +13,16 @@ from aggregator.attempt.collection import MAX_NAMED_RECIPIENTS
 from aggregator.attempt.terms import AttemptContext
 from hourglass.bus.port import Bus
 from hourglass.certificate.certification import AnyTable
-from hourglass.certificate.slots import MAX_ATTEMPT_NUMBER
+from hourglass.certificate.slots import PROBE_ATTEMPT
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import BusError, ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, Attempt, OperatorSetId
+from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import subject_of
 from messages.types import Attestation, Observation, PhaseRequest, Refusal
 from messages.wire import encode
 
-PROBE_ATTEMPT = Attempt(MAX_ATTEMPT_NUMBER)
 PROBE_INTERVAL_S = 10.0
 PRESENT_S = 60.0
 """Seconds for which an answer counts. It is also how often a present operator is asked, at one chain read each."""

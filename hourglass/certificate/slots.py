@@ -32,6 +32,8 @@ MAX_TASK_BYTES = 131_072
 
 Each must fit in one transaction, and Ethereum nodes relay transactions of at most 128 KiB.
 """
+PROBE_ATTEMPT = Attempt(255)
+"""An attempt that no phase can have. Aggregators request it to find out which operators are online."""
 MAX_ATTEMPT_NUMBER = 255
 """The largest attempt number of a phase, which is a uint8 on-chain.
 

@@ -4,29 +4,45 @@ While the timeout is withheld, the next attempt does not start, so an outage of 
 """
 
 from hourglass.workflow.call_marks import is_marked, owes_calls
+from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseStarted
-from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, decode_event_payload, max_start_delay_s
+from hourglass.workflow.starting_event import (
+    MAX_EVENT_AGE_S,
+    MAX_OWED_AGE_S,
+    decode_event_payload,
+    upstream_trust_of,
+)
 
 
-def longest_hold_s(
+def may_hold(
     definition: WorkflowDefinition, attempt: PhaseStarted, payload: bytes, has_results: bool
-) -> int:
-    """Return the seconds since its execution's start until which a timeout may be withheld, or 0 if it may not."""
+) -> bool:
+    """Return True if the attempt's timeout may be withheld after an outage."""
     phase, event = definition.phases[attempt.phase_index], decode_event_payload(payload)
-    is_owed = owes_calls(definition)
-    # A timer's next occurrence repeats work that is not owed, and a stream is renewed by other rules.
-    if phase.is_stream or (event is None and not is_owed):
-        return 0
+    if phase.is_stream:
+        return False  # It is renewed by other rules.
+    # A policy's short limit on an upstream result's age protects consumers, and a hold would extend it.
+    if event is not None and upstream_trust_of(event.topics) is not None:
+        return False
     if phase.fallback is not None:
         fallback = definition.phases[phase.fallback]
         if (fallback.options.avs, fallback.operator_set_id) != (phase.options.avs, phase.operator_set_id):
-            return 0  # The author has provided for this very outage.
+            return False  # The author has provided for this very outage.
+    # Operators that miss the start of a wait's next attempt cannot end it before another whole window has passed.
+    if owes_calls(definition) or wait_of(phase) is not None:
+        return True
+    if event is None:
+        return False  # A timer's next occurrence repeats the work.
     is_last = attempt.attempt >= phase.options.effective_max_attempts
     ends_execution = is_last and phase.options.on_failure is FailurePolicy.FAIL_EXECUTION
     # A late attempt would decide on earlier results that have gone stale. A resumed execution observes them afresh.
-    if has_results and not is_owed and not (ends_execution and is_marked(definition)):
-        return 0
-    limit_s = max_start_delay_s(() if event is None else event.topics, is_owed)
-    # A policy's short limit on an upstream result's age protects consumers, and a hold would extend it.
-    return limit_s if limit_s >= MAX_EVENT_AGE_S else 0
+    return not has_results or (ends_execution and is_marked(definition))
+
+
+def hold_until(definition: WorkflowDefinition, attempt: PhaseStarted, execution_started_at: int) -> int:
+    """Return the chain time at which a withheld timeout is sent in any case."""
+    until = execution_started_at + (MAX_OWED_AGE_S if owes_calls(definition) else MAX_EVENT_AGE_S)
+    # A wait can itself be longer than its event's life.
+    is_wait = wait_of(definition.phases[attempt.phase_index]) is not None
+    return max(until, attempt.deadline + MAX_EVENT_AGE_S) if is_wait else until

@@ -8,11 +8,13 @@ from simulation.keeper_network import keeper
 from aggregator.attempt.alarm_backoff import AlarmBackoff, find_alarm_backoff
 from hourglass.extensions.schedules.contracts.budget import SPARE_STARTS, default_daily_limit
 from hourglass.records.stream_health import is_alarm_uncleared
+from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.encoding.value_codecs import BOOL, INT, INTS
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.history import History
 from hourglass.workflow.execution.state import ExecutionState, PhaseState
 from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.streams.actions import CallTerms, encode_calls
 from hourglass.workflow.streams.alarms import Found, encode_found
 from hourglass.workflow.streams.latest import StreamValue
 
@@ -81,6 +83,12 @@ def test_only_a_repetition_of_the_same_work_lengthens_the_wait(
     earlier: Sequence[ExecutionState], expected: int | None
 ) -> None:
     assert wait_s(earlier) == expected
+
+
+def test_equal_calls_with_other_dates_are_the_same_work() -> None:
+    calls = encode_calls(Call(OTHER, b"\x01" * 4))
+    runs = [ended(run * 60, action=CallTerms(600, 1_000 + run * 60).encode() + calls) for run in range(7)]
+    assert wait_s(runs) == 120
 
 
 def test_a_limit_of_zero_turns_the_backoff_off() -> None:

@@ -6,14 +6,16 @@ from itertools import count
 import pytest
 from support import samples
 
+from hourglass import Context, Workflow, call_returns_true
 from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted
-from hourglass.workflow.execution.holding import longest_hold_s
+from hourglass.workflow.execution.holding import hold_until, may_hold
 from hourglass.workflow.execution.miss_causes import MissCause, find_stated_cause
 from hourglass.workflow.execution.recovery import EventFacts, EventRun, Step, find_need
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
+from hourglass.workflow.rules import Rules, pin_rules
 from hourglass.workflow.starting_event import (
     PHASE_COMPLETED_TOPIC,
     RETRY_INDEX,
@@ -184,7 +186,28 @@ def test_a_cause_counts_only_directly_after_the_arguments(cause):
 
 def hold_s(definition, index=0, attempt=1, payload=PAYLOAD):
     started = replace(samples.STARTED, phase_index=index, attempt=attempt)
-    return longest_hold_s(definition, started, payload, has_results=index > 0)
+    if not may_hold(definition, started, payload, has_results=index > 0):
+        return 0
+    return hold_until(definition, started, samples.STARTED_AT) - samples.STARTED_AT
+
+
+def test_a_wait_is_held_for_a_day_after_its_deadline_whatever_started_it():
+    async def price(ctx: Context) -> int:
+        return 1
+
+    pin_rules(Rules.CHECKED)
+    try:
+        waiting = Workflow("service", operator_set=1, threshold="67%")
+        first = waiting.immediate(timeout="1m")(price)
+
+        @waiting.when(call_returns_true(samples.MACHINE, "isApproved()"), after=[first], timeout="1d")
+        async def resume(ctx: Context) -> int:
+            return 1
+
+        definition = waiting.compile()
+    finally:
+        pin_rules(None)
+    assert hold_s(definition, 1) == hold_s(definition, 1, payload=b"timer") == samples.TIMEOUT_S + DAY
 
 
 def test_a_timeout_is_withheld_for_as_long_as_its_work_lives():
