@@ -28,7 +28,8 @@ async def pause(ctx: Context) -> Call:
 
     The vault is not read again, because a thief could return the funds just for that second check.
     """
-    return vault.pause()
+    call: Call = vault.pause()
+    return call
 
 
 guard.every("1m")  # start the next execution once the previous one has ended
