@@ -1,8 +1,8 @@
 """Evaluates a wait that has a window, and shows the branch that follows one how it ended.
 
 The window begins with the phase's first attempt, so a later attempt judges the same blocks, however long the operators
-were missing. Endpoints keep logs and headers, but prune state. A later attempt therefore makes its view calls at its
-own first block.
+were missing. Endpoints keep logs and headers, but prune state. An attempt that starts long after the window
+therefore makes its view calls at its own first block.
 """
 
 from dataclasses import dataclass, replace
@@ -10,7 +10,6 @@ from functools import partial
 
 from agent.conditions.condition import (
     ConditionMet,
-    ViewCalls,
     check_can_evaluate,
     describe_wait,
     earliest_log,
@@ -18,7 +17,8 @@ from agent.conditions.condition import (
     require_recent_view,
 )
 from agent.conditions.event_search import EventSearch, SearchCache
-from agent.conditions.wait_history import WaitHistory
+from agent.conditions.wait_history import WaitHistory, has_undated_part
+from agent.conditions.wait_window import RECENT_BLOCKS, Window, WindowSearch
 from agent.handlers import Handlers, Invocation
 from agent.reading.read_point import ReadBlock, ReadPoint, fetch_block, first_block_at_or_after
 from agent.rules.checks import Identity, Rejection
@@ -35,7 +35,7 @@ from hourglass.workflow.conditions.stored_waits import (
     ended_wait_of,
     wait_of,
 )
-from hourglass.workflow.conditions.trigger_conditions import is_dynamic
+from hourglass.workflow.conditions.trigger_conditions import Condition, is_dynamic
 from hourglass.workflow.conditions.trigger_encoding import with_computed
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.encoding.value_codecs import BOOL
@@ -53,17 +53,6 @@ async def evaluate_with_wait(
         return await TimedWaits(chain, handlers, identity, searched).evaluate(code) or met
     except DefinitionError as error:
         return Rejection(error.reason, error.detail)
-
-
-@dataclass(frozen=True, slots=True)
-class _Window:
-    """The blocks in which a wait's condition must hold, as far as they are confirmed."""
-
-    start: ReadBlock
-    end: ChainTime
-    last: ReadBlock
-    """The latest of these blocks. Once the window has passed, its time is the window's end."""
-    has_passed: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,14 +80,15 @@ class TimedWaits:
             number = BlockNumber(max(view.started_block, view.block - self.identity.confirmations))
             confirmed = await fetch_block(number, self.chain)
         window = await self._find_window(code.request.slot, view, wait, confirmed)
-        history = await self._read_history(code, wait, window, max(window.last.block, view.started_block))
-        if isinstance(history, Rejection):
-            return history
-        held = await self._find_first_moment(history, window)
+        first = self._as_first_attempt(code, window)
+        condition = await self._load_condition(first, wait)
+        if isinstance(condition, Rejection):
+            return condition
+        held = await self._find_held(first, condition, window, started, confirmed)
         needs_no_handler = window.has_passed if held is None else wait.form is WaitForm.BOOL
         if needs_no_handler and not is_dynamic(wait.condition):
             # Only the operator's code can refuse a third party's workflow, and this call fails unless it has this one.
-            await self.handlers.compute_condition(self._as_first_attempt(code, window))
+            await self.handlers.compute_condition(first)
         if held is not None and wait.form is WaitForm.BOOL:
             # Only False conflicts with True, and no operator signs it before the window has passed.
             return ConditionMet(dated_at=window.end if view.attempt == 1 else None, result=BOOL.encode(True))
@@ -107,16 +97,34 @@ class TimedWaits:
                 held_since=held if held.block > started.block else started, dated_at=held.time
             )
         if window.has_passed:
-            search = self._search(self._as_first_attempt(code, window))
-            if chain_events(history.condition) and await search.omits_earlier_events():
+            if chain_events(condition) and await self._search(first).omits_earlier_events():
                 detail = (
                     "The awaited event may have come before this execution, too long ago to search for it."
                 )
                 return Rejection(Reason.EVENT_TOO_OLD, detail)
             return ConditionMet(result=LAPSED_RESULTS[wait.form])
         await require_recent_view(self.chain, view.as_of)
-        detail = f"{describe_wait(history.condition)}. It ends in {max(0, window.end - view.as_of)} s."
+        detail = f"{describe_wait(condition)}. It ends in {max(0, window.end - view.as_of)} s."
         return Rejection(Reason.CONDITION_UNMET, detail, not_before=ChainTime(0))
+
+    async def _find_held(
+        self,
+        first: Invocation,
+        condition: Condition,
+        window: Window,
+        started: ReadBlock,
+        confirmed: ReadBlock,
+    ) -> ReadBlock | None:
+        """Return the first moment at which the condition is known to have held, for an attempt with this start."""
+        # After the window, the attempt's start decides which blocks are read, so that all operators read the same.
+        now = started if window.last.block < started.block else confirmed
+        is_late = window.last.block < started.block - RECENT_BLOCKS and has_undated_part(condition)
+        seen_at = started if is_late else window.last
+        logs = await self._search(first).find(condition, seen_at.block)
+        history = WaitHistory(condition, first.request.dependency_results, logs, seen_at)
+        search = WindowSearch(self.chain, window, history)
+        held = await search.find_first_moment(min(seen_at.block, now.block - RECENT_BLOCKS))
+        return started if held is None and is_late and await search.holds_late(started) else held
 
     async def _recall_wait(self, code: Invocation, ended: EndedWait) -> ConditionMet | Rejection:
         """Find the event and the block that ended a wait. Its certified result stands, even if neither is found."""
@@ -131,10 +139,7 @@ class TimedWaits:
         if (view := await self.chain.phase(execution_id, index)) is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         slot = request.slot._replace(execution_id=execution_id, phase_index=index, attempt=view.attempt)
-        window, oldest_time = (
-            await self._find_window(slot, view, wait, started),
-            started.time - ended.max_age_s,
-        )
+        window = await self._find_window(slot, view, wait, started)
         results = tuple(each for each in request.dependency_results if each[0] in definition.dependencies)
         waiter = replace(
             code,
@@ -143,67 +148,53 @@ class TimedWaits:
             ),
             snapshot=replace(snapshot, view=view, phase=definition),
         )
-        oldest = await first_block_at_or_after(ChainTime(oldest_time), window.start, started, self.chain)
-        calls_since = oldest.block if oldest is not None and is_prompt else None
-        history = await self._read_history(waiter, wait, window, started.block, calls_since)
-        if isinstance(history, Rejection):
-            return history
-        held = await self._find_first_moment(history, window)
-        first = earliest_log(
-            {key: history.logs[key] for key in chain_events(history.condition) if key in history.logs}
-        )
-        if first is not None and held is not None:
-            before = await fetch_block(BlockNumber(max(0, first.block - 1)), self.chain)
-            first = None if first.block > held.block or history.holds_at(before) else first
+        first = self._as_first_attempt(waiter, window)
+        condition = await self._load_condition(first, wait)
+        if isinstance(condition, Rejection):
+            return condition
+        logs = await self._search(first).find(condition, window.last.block)
+        search = WindowSearch(self.chain, window, WaitHistory(condition, results, logs, seen_at=None))
+        oldest_time = ChainTime(started.time - ended.max_age_s)
+        oldest = await first_block_at_or_after(oldest_time, window.start, window.last, self.chain)
+        if oldest is None or not is_prompt:
+            held = await search.find_first_moment(readable_from=window.last.block + 1)
+        else:
+            # The block before the oldest tells a condition that has just come to hold from one that has held for long.
+            since = BlockNumber(max(window.start.block, oldest.block - 1))
+            held = await search.find_first_moment(since, {since, *await search.find_call_changes(since)})
+        event = earliest_log(search.history.awaited_logs)
+        if event is not None and held is not None:
+            before = await fetch_block(BlockNumber(max(0, event.block - 1)), self.chain)
+            event = None if event.block > held.block or search.history.outcome_at(before) else event
         is_recent = held is not None and is_prompt and held.time >= oldest_time
         read = await fetch_block(held.block, self.chain) if held is not None and is_recent else None
-        return ConditionMet(None if first is None else to_seen_event(first), read)
+        return ConditionMet(None if event is None else to_seen_event(event), read)
 
     async def _find_window(
         self, slot: ObservationSlot, view: PhaseView, wait: StoredWait, confirmed: ReadBlock
-    ) -> _Window:
+    ) -> Window:
         number = await self.searched.find_first_attempt_start(slot, view, self.chain)
         start = _start_of(view) if number == view.started_block else await fetch_block(number, self.chain)
         end = ChainTime(start.time + wait.window_s)
         after = await first_block_at_or_after(ChainTime(end + 1), start, confirmed, self.chain)
         if after is None:
-            return _Window(start, end, confirmed, has_passed=False)
-        return _Window(start, end, ReadBlock(BlockNumber(after.block - 1), end), has_passed=True)
+            return Window(start, end, confirmed, has_passed=False)
+        return Window(start, end, ReadBlock(BlockNumber(after.block - 1), end), has_passed=True)
 
-    async def _read_history(
-        self,
-        code: Invocation,
-        wait: StoredWait,
-        window: _Window,
-        calls_at: BlockNumber,
-        calls_since: BlockNumber | None = None,
-    ) -> WaitHistory | Rejection:
-        """Search the window's logs, and make the view calls. With `calls_since`, also find when these changed."""
-        first, condition = self._as_first_attempt(code, window), wait.condition
+    async def _load_condition(self, first: Invocation, wait: StoredWait) -> Condition | Rejection:
+        """Return the wait's condition, with the part that the workflow's code computes."""
+        condition = wait.condition
         if is_dynamic(condition):
-            load = partial(self.handlers.compute_condition, first)
-            computed = await self.searched.load_condition(first.request.slot, window.start.block, load)
-            condition = with_computed(condition, computed)
-        if (rejection := check_can_evaluate(condition, code.request, self.identity)) is not None:
-            return rejection
-        logs, results = (
-            await self._search(first).find(condition, window.last.block),
-            code.request.dependency_results,
-        )
-        if (calls := await ViewCalls.read(self.chain, condition, calls_at, results)) is None:
-            return WaitHistory(condition, results, logs, {})
-        changed_in = {
-            call: number
-            for call in calls.returned
-            if calls_since is not None
-            and (number := await calls.unchanged_since(call, calls_since)) > calls_since
-        }
-        return WaitHistory(condition, results, logs, calls.returned, changed_in)
+            load, start = partial(self.handlers.compute_condition, first), first.snapshot.view.started_block
+            condition = with_computed(
+                condition, await self.searched.load_condition(first.request.slot, start, load)
+            )
+        return check_can_evaluate(condition, first.request, self.identity) or condition
 
     def _search(self, code: Invocation) -> EventSearch:
         return EventSearch(code, self.chain, self.handlers, self.identity.deliveries, self.searched)
 
-    def _as_first_attempt(self, code: Invocation, window: _Window) -> Invocation:
+    def _as_first_attempt(self, code: Invocation, window: Window) -> Invocation:
         """Return the inputs with which the workflow's code computes the same condition in every attempt."""
         view = replace(
             code.snapshot.view,
@@ -218,21 +209,6 @@ class TimedWaits:
             snapshot=replace(code.snapshot, view=view),
             read_point=ReadPoint(self.chain, window.start, self.identity.confirmations),
         )
-
-    async def _find_first_moment(self, history: WaitHistory, window: _Window) -> ReadBlock | None:
-        """Return the first block of the window at which the condition held. A negated part may have ended that."""
-        start, last = window.start, window.last
-        changes = [
-            await fetch_block(BlockNumber(number), self.chain)
-            for number in history.changing_blocks
-            if start.block < number <= last.block
-        ]
-        reached = [
-            await first_block_at_or_after(ChainTime(time), start, last, self.chain) or last
-            for time in history.changing_times
-        ]
-        moments = start, *changes, *reached, last
-        return min(filter(history.holds_at, moments), key=lambda each: (each.block, each.time), default=None)
 
 
 def _start_of(view: PhaseView) -> ReadBlock:

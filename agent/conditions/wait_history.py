@@ -1,17 +1,24 @@
-"""Says whether a condition held at a past block, given when its parts changed. This module does no I/O."""
+"""Says whether a condition held at a past block, given what is known about its parts. This module does no I/O.
 
-from collections.abc import Mapping, Sequence
+Logs and headers date events, times and deliveries on the source chain. A view call is known only at a block at which it
+was made. A condition has held only at a moment at which it is true whatever its unknown parts were.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from agent.conditions.event_search import FoundEvents
 from agent.reading.read_point import ReadBlock
 from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
     Always,
+    AnyOf,
     BlockThreshold,
     CallReturnsTrue,
     ChainEvent,
     Condition,
+    Not,
     ResultDelivered,
     TimeThreshold,
     leaves_of,
@@ -19,6 +26,9 @@ from hourglass.workflow.conditions.trigger_conditions import (
 from hourglass.workflow.conditions.trigger_encoding import map_leaves
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.identifiers import PhaseIndex
+
+UNKNOWN = TimeThreshold(1)
+"""Stands for a part whose outcome is not known. Results do not decide it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,37 +38,81 @@ class WaitHistory:
     condition: Condition
     results: Sequence[tuple[PhaseIndex, bytes | None]]
     logs: FoundEvents
-    returned: Mapping[CallReturnsTrue, bool]
-    changed_in: Mapping[CallReturnsTrue, int] = field(default_factory=dict)
-    """The block before which a view call had the other outcome. A call that is not listed counts as constant."""
+    seen_at: ReadBlock | None
+    """The moment to which the operator's view of other chains belongs, or None if that view must not count."""
+    returned: Mapping[int, Mapping[CallReturnsTrue, bool]] = field(default_factory=dict)
+    """The outcomes of the view calls, for each block at which they were made."""
 
-    def holds_at(self, moment: ReadBlock) -> bool:
-        """Return True if the condition held at this block and time."""
+    def outcome_at(self, *moments: ReadBlock) -> bool | None:
+        """Return the condition's outcome at the last of these moments, or None if it is not known.
+
+        A dated part counts only if it is the same at all of them.
+        """
 
         def settle(leaf: Condition) -> Condition:
             match leaf:
-                case TimeThreshold(when):
-                    holds = when <= moment.time
-                case BlockThreshold(number):
-                    holds = number <= moment.block
-                case ChainEvent() | ResultDelivered():
-                    log = self.logs.get(leaf if isinstance(leaf, ChainEvent) else leaf.event)
-                    holds = log is not None and log.block <= moment.block
                 case CallReturnsTrue():
-                    holds = self.returned[leaf] == (self.changed_in.get(leaf, 0) <= moment.block)
+                    holds = self.returned.get(moments[-1].block, {}).get(leaf)
+                case ResultDelivered(chain_id=int()):
+                    holds = self._is_delivered_elsewhere(leaf, moments[-1])
+                case TimeThreshold() | BlockThreshold() | ChainEvent() | ResultDelivered():
+                    outcomes = {self._has_come(leaf, moment) for moment in moments}
+                    holds = outcomes.pop() if len(outcomes) == 1 else None
                 case _:
                     return leaf
-            return Always() if holds else NEVER
+            return UNKNOWN if holds is None else Always() if holds else NEVER
 
-        return evaluate_from_results(map_leaves(self.condition, settle), self.results) is True
+        return evaluate_from_results(map_leaves(self.condition, settle), self.results)
+
+    def _has_come(
+        self, leaf: TimeThreshold | BlockThreshold | ChainEvent | ResultDelivered, moment: ReadBlock
+    ) -> bool:
+        if isinstance(leaf, TimeThreshold):
+            return leaf.timestamp <= moment.time
+        if isinstance(leaf, BlockThreshold):
+            return leaf.number <= moment.block
+        log = self.logs.get(leaf if isinstance(leaf, ChainEvent) else leaf.event)
+        return log is not None and log.block <= moment.block
+
+    def _is_delivered_elsewhere(self, leaf: ResultDelivered, moment: ReadBlock) -> bool | None:
+        """No block dates such a delivery, but one that is still missing was always missing."""
+        if self.seen_at is None:
+            return None
+        if leaf.event not in self.logs:
+            return False
+        return True if moment == self.seen_at else None
 
     @property
     def changing_blocks(self) -> set[int]:
-        """The blocks in which a part other than a time changes."""
+        """The blocks in which a dated part other than a time changes."""
         awaited = {leaf.number for leaf in leaves_of(self.condition) if isinstance(leaf, BlockThreshold)}
-        return awaited | {log.block for log in self.logs.values()} | set(self.changed_in.values())
+        return awaited | {log.block for log in self.logs.values()}
 
     @property
     def changing_times(self) -> set[int]:
         """The times for which the condition waits."""
         return {leaf.timestamp for leaf in leaves_of(self.condition) if isinstance(leaf, TimeThreshold)}
+
+    @property
+    def awaited_logs(self) -> FoundEvents:
+        """The logs of the events that can make the condition true, unlike one under `not_`."""
+        return {event: self.logs[event] for event in _wanted_events(self.condition) if event in self.logs}
+
+
+def has_undated_part(condition: Condition) -> bool:
+    """Return True if the condition has a view call or a delivery to another chain, which no log dates."""
+    return any(
+        isinstance(leaf, CallReturnsTrue) or (isinstance(leaf, ResultDelivered) and leaf.chain_id is not None)
+        for leaf in leaves_of(condition)
+    )
+
+
+def _wanted_events(condition: Condition, is_negated: bool = False) -> Iterator[ChainEvent]:
+    match condition:
+        case Not(part):
+            yield from _wanted_events(part, not is_negated)
+        case AllOf(parts) | AnyOf(parts):
+            for part in parts:
+                yield from _wanted_events(part, is_negated)
+        case ChainEvent() if not is_negated:
+            yield condition

@@ -142,6 +142,10 @@ def result_of(*arguments):
         (at_time(time_of(LAST)), Market(LAST + 9), True),
         (at_time(time_of(LAST) + 1), Market(LAST + 9), False),
         (NEVER, Market(200), Reason.CONDITION_UNMET),
+        (all_of(CALL, not_(at_time(time_of(180)))), Market(205, approved_in=180), Reason.CONDITION_UNMET),
+        (all_of(CALL, not_(at_time(time_of(180)))), Market(205, approved_in=179), True),
+        (all_of(at_time(time_of(110)), not_(EVENT), CALL), Market(205, 130, 150), Reason.CONDITION_UNMET),
+        (all_of(at_time(time_of(110)), not_(EVENT), CALL), Market(LAST + 9, 130, 150), False),
     ],
 )
 def test_only_the_confirmed_blocks_of_the_window_count(condition, chain, expected):
@@ -158,10 +162,19 @@ def test_only_the_confirmed_blocks_of_the_window_count(condition, chain, expecte
         (CALL, {"approved_in": 200}, True),
         (CALL, {"approved_in": 5_000}, True),
         (CALL, {"approved_in": 5_001}, False),
+        (all_of(CALL, not_(EVENT)), {"approved_in": 4_000, "logged_in": 3_000}, False),
+        (all_of(CALL, not_(EVENT)), {"approved_in": 200}, True),
+        (all_of(CALL, EVENT), {"approved_in": 200, "logged_in": LAST + 1}, False),
+        (all_of(CALL, not_(at_time(time_of(3_000)))), {"approved_in": 4_000}, False),
     ],
 )
 def test_an_attempt_after_a_long_outage_judges_the_first_window_without_old_state(condition, facts, expected):
     assert result_of(condition, Market(5_005, **facts), 5_000, 2) is expected
+
+
+@pytest.mark.parametrize(("approved_in", "expected"), [(LAST, True), (LAST + 1, False)])
+def test_an_attempt_soon_after_the_window_makes_its_view_calls_at_the_windows_end(approved_in, expected):
+    assert result_of(CALL, Market(LAST + 55, approved_in=approved_in), LAST + 50, 2) is expected
 
 
 @pytest.mark.parametrize(
@@ -175,6 +188,11 @@ def test_an_attempt_after_a_long_outage_judges_the_first_window_without_old_stat
         (any_of(EVENT, at_time(time_of(292))), {"logged_in": 295}, 1, (None, 292)),
         (any_of(EVENT, at_time(time_of(296))), {"logged_in": 295}, 1, (295, 295)),
         (any_of(EVENT, CALL), {"logged_in": 295, "approved_in": 290}, 1, (None, 290)),
+        (any_of(EVENT, CALL), {"logged_in": 295, "approved_in": 110}, 1, (None, None)),
+        (any_of(EVENT, CALL), {"logged_in": 200, "approved_in": 210}, 1, (200, None)),
+        (any_of(EVENT, CALL), {"logged_in": 290, "approved_in": 295}, 2, (290, None)),
+        (all_of(EVENT, CALL), {"logged_in": 295, "approved_in": 110}, 1, (295, 295)),
+        (all_of(CALL, not_(EVENT)), {"logged_in": 295, "approved_in": 290}, 2, (None, None)),
     ],
 )
 def test_the_branch_gets_the_event_and_a_recent_block_that_ended_its_wait(condition, facts, attempt, seen):

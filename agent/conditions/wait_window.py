@@ -1,0 +1,86 @@
+"""Finds the blocks of a wait's window at which its condition held. Every coroutine may raise ChainError."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from agent.conditions.condition import ViewCalls
+from agent.conditions.wait_history import WaitHistory
+from agent.reading.read_point import ReadBlock, fetch_block, first_block_at_or_after
+from hourglass.chain.endpoints.provider_errors import STATE_RETENTION_BLOCKS
+from hourglass.chain.port import Chain
+from hourglass.workflow.identifiers import BlockNumber, ChainTime
+
+RECENT_BLOCKS = STATE_RETENTION_BLOCKS // 2
+"""The age up to which an attempt reads a block's state. The rest of the endpoint's retention is time to sign."""
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """The blocks in which a wait's condition must hold, as far as they are confirmed."""
+
+    start: ReadBlock
+    end: ChainTime
+    last: ReadBlock
+    """The latest of these blocks. Once the window has passed, its time is the window's end."""
+    has_passed: bool
+
+
+@dataclass(slots=True)
+class WindowSearch:
+    """Makes a wait's view calls at the blocks where they decide it, and adds their outcomes to its history."""
+
+    chain: Chain
+    window: Window
+    history: WaitHistory
+
+    async def find_first_moment(self, readable_from: int, others: Iterable[int] = ()) -> ReadBlock | None:
+        """Return the first moment at which the condition is known to have held. A negated part may have ended that.
+
+        View calls are made from block `readable_from` on: on both sides of each change of a dated part, at the window's
+        ends, and at the `others`.
+        """
+        for moment in await self._list_moments(readable_from, others):
+            if moment.block >= readable_from and self.history.outcome_at(moment) is None:
+                await self._make_calls(moment.block)
+            if self.history.outcome_at(moment):
+                return moment
+        return None
+
+    async def holds_late(self, late: ReadBlock) -> bool:
+        """Return True if the condition holds at a block after the window, with no help from a later time or event."""
+        if self.history.outcome_at(self.window.last, late) is None:
+            await self._make_calls(late.block)
+        return self.history.outcome_at(self.window.last, late) is True
+
+    async def find_call_changes(self, first: BlockNumber) -> set[int]:
+        """Return the blocks, from `first` on, in which the view calls came to have their last outcomes."""
+        history = self.history
+        calls = await ViewCalls.read(self.chain, history.condition, self.window.last.block, history.results)
+        if calls is None:
+            return set()
+        return {await calls.unchanged_since(call, first) for call in calls.returned}
+
+    async def _list_moments(self, readable_from: int, others: Iterable[int]) -> list[ReadBlock]:
+        start, last = self.window.start, self.window.last
+        reached = [
+            await first_block_at_or_after(ChainTime(time), start, last, self.chain)
+            for time in self.history.changing_times
+        ]
+        moments = {start, last, *filter(None, reached)}
+        changes = self.history.changing_blocks | {each.block for each in filter(None, reached)}
+        before = {number - 1 for number in changes if number <= last.block}
+        if self.window.has_passed:
+            before.add(last.block)  # The block's own time precedes the window's end.
+        for number in changes | {number for number in before if number >= readable_from} | set(others):
+            if start.block < number <= last.block:
+                moments.add(await fetch_block(BlockNumber(number), self.chain))
+        return sorted(moments, key=lambda each: (each.block, each.time))
+
+    async def _make_calls(self, number: BlockNumber) -> None:
+        history = self.history
+        if number in history.returned:
+            return
+        if (
+            calls := await ViewCalls.read(self.chain, history.condition, number, history.results)
+        ) is not None:
+            self.history = replace(history, returned={**history.returned, number: calls.returned})
