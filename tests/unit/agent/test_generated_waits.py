@@ -136,7 +136,7 @@ async def certify(condition, chain, polls):
     raise AssertionError("The window has passed without a result.")
 
 
-BLOCKS = st.integers(FIRST, LAST + 3) | st.integers(FIRST, END)
+BLOCKS = st.sampled_from([*range(FIRST, LAST + 4), *range(LAST + 10, END, 30)])
 TIMES = st.builds(lambda block, early_s: TimeThreshold(time_of(block) - early_s), BLOCKS, st.integers(0, 11))
 LEAVES = st.sampled_from(CALLS) | st.sampled_from(LOGGED) | TIMES | st.builds(BlockThreshold, BLOCKS)
 LITERALS = LEAVES | st.builds(Not, LEAVES)
@@ -147,11 +147,20 @@ def joined(parts):
     return st.builds(AllOf, listed) | st.builds(AnyOf, listed) | st.builds(Not, st.builds(AnyOf, listed))
 
 
-CONDITIONS = joined(LITERALS) | joined(LITERALS | joined(LITERALS))
+RACES = st.builds(
+    lambda call, ending, more: AllOf((call, Not(ending), *more)),
+    st.sampled_from(CALLS),
+    st.sampled_from(LOGGED) | TIMES,
+    st.lists(LITERALS, max_size=1),
+)
+"""A call that must be true before something else happens. Few other conditions depend on the order of their parts."""
+CONDITIONS = st.booleans().flatmap(
+    lambda races: RACES if races else joined(LITERALS | RACES | joined(LITERALS))
+)
 HISTORIES = st.builds(
     History,
     st.fixed_dictionaries(dict.fromkeys(LOGGED, BLOCKS)),
-    st.fixed_dictionaries(dict.fromkeys(CALLS, st.sets(BLOCKS, max_size=3))),
+    st.fixed_dictionaries(dict.fromkeys(CALLS, st.sets(BLOCKS, min_size=1, max_size=3))),
 )
 
 
