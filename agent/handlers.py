@@ -7,7 +7,7 @@ from functools import partial
 
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
-from agent.reading.chain_reads import CallChains, ChainReads
+from agent.reading.chain_reads import CallChains, open_reads
 from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import ReadPoint
 from agent.releases.port import Releases
@@ -74,11 +74,11 @@ class Invocation:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
         request, snapshot, chain = self.request, self.snapshot, None
         slot, phase, view = request.slot, snapshot.phase, snapshot.view
-        chains = None
+        chains, state_at = None, self.read_point and self.read_point.state_at
         if self.read_point is not None:
             # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
             until = asyncio.get_running_loop().time() + timeout_s * READ_TIMEOUT_FRACTION
-            at, reads = self.read_point.at, ChainReads(self.read_point, until)
+            at, reads = self.read_point.at, open_reads(self.read_point, until)
             chain = ChainReader(at.block, at.time, reads)
             # A stream that does not read the source chain may keep an old source block.
             reads_heads = slot.tick and self.read_point.is_latest
@@ -105,6 +105,7 @@ class Invocation:
             chain=chain,
             open_chain=open_no_chain if chains is None else chains.open,
             is_speculative=snapshot.is_speculative,
+            state_block=None if state_at is None else state_at.block,
         )
 
 

@@ -2,7 +2,7 @@
 
 The window begins with the phase's first attempt, so a later attempt judges the same blocks, however long the operators
 were missing. Endpoints keep logs and headers, but prune state. An attempt that starts long after the window
-therefore makes its view calls at its own first block.
+therefore makes its view calls at its own first block, and a waiting function reads its state there.
 """
 
 from dataclasses import dataclass, replace
@@ -80,7 +80,7 @@ class TimedWaits:
             number = BlockNumber(max(view.started_block, view.block - self.identity.confirmations))
             confirmed = await fetch_block(number, self.chain)
         window = await self._find_window(code.request.slot, view, wait, confirmed)
-        first = self._as_first_attempt(code, window)
+        first = self._as_first_attempt(code, window, started)
         condition = await self._load_condition(first, wait)
         if isinstance(condition, Rejection):
             return condition
@@ -148,7 +148,8 @@ class TimedWaits:
             ),
             snapshot=replace(snapshot, view=view, phase=definition),
         )
-        first = self._as_first_attempt(waiter, window)
+        # A quorum has just computed the condition for the wait's last attempt, and has it in its caches.
+        first = self._as_first_attempt(waiter, window, _start_of(view) if is_prompt else started)
         condition = await self._load_condition(first, wait)
         if isinstance(condition, Rejection):
             return condition
@@ -185,17 +186,19 @@ class TimedWaits:
         """Return the wait's condition, with the part that the workflow's code computes."""
         condition = wait.condition
         if is_dynamic(condition):
-            load, start = partial(self.handlers.compute_condition, first), first.snapshot.view.started_block
-            condition = with_computed(
-                condition, await self.searched.load_condition(first.request.slot, start, load)
-            )
+            load, point = partial(self.handlers.compute_condition, first), first.read_point
+            state_at = (point and point.state_at) or _start_of(first.snapshot.view)
+            computed = await self.searched.load_condition(first.request.slot, state_at.block, load)
+            condition = with_computed(condition, computed)
         return check_can_evaluate(condition, first.request, self.identity) or condition
 
     def _search(self, code: Invocation) -> EventSearch:
         return EventSearch(code, self.chain, self.handlers, self.identity.deliveries, self.searched)
 
-    def _as_first_attempt(self, code: Invocation, window: Window) -> Invocation:
-        """Return the inputs with which the workflow's code computes the same condition in every attempt."""
+    def _as_first_attempt(self, code: Invocation, window: Window, started: ReadBlock) -> Invocation:
+        """Return the first attempt's inputs for the workflow's code, in an attempt with this start."""
+        # The block's age decides, and not whether this endpoint still has it, so that all operators agree.
+        state_at = started if window.start.block < started.block - RECENT_BLOCKS else None
         view = replace(
             code.snapshot.view,
             attempt=Attempt(1),
@@ -207,7 +210,7 @@ class TimedWaits:
             code,
             request=replace(code.request, slot=code.request.slot._replace(attempt=Attempt(1))),
             snapshot=replace(code.snapshot, view=view),
-            read_point=ReadPoint(self.chain, window.start, self.identity.confirmations),
+            read_point=ReadPoint(self.chain, window.start, self.identity.confirmations, state_at=state_at),
         )
 
 

@@ -56,6 +56,8 @@ class PerformerCall:
     event_position: EventPosition | None = None
     phases: tuple[PhaseDefinition, ...] = field(default=(), repr=False, compare=False)
     """All phases of the workflow, which name the dependencies in a JSON phase."""
+    state_block: int | None = None
+    """Set if `chain` reads state at a later block than its own."""
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:

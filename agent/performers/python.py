@@ -637,6 +637,7 @@ def build_worker_request(work: PerformerCall) -> dict[str, Any]:
         "deadline": work.deadline,
         "awaited": None if work.awaited is None else pack_event(work.awaited),
         "chain": None if work.chain is None else (work.chain.block, work.chain.time),
+        "state_block": work.state_block,
         "event_position": work.event_position,
         "ahead": work.is_speculative,
     }

@@ -350,14 +350,17 @@ async def compute_condition(
     """Run the workflow function that computes the phase's condition."""
     phase = find_waiting_branch(workflow.phases[request["phase"]], workflow.phases)
     context = _build_context(workflow, request, chain)
-    if (known := CONDITION_CACHE.get_cached(phase, context)) is not None:
+    cache: ConditionCache = request.get("conditions", CONDITION_CACHE)
+    state_block = request.get("state_block")
+    if (known := cache.get_cached(phase, context, state_block)) is not None:
         return known
     if phase.when is None:
         return Always()  # The agent only checks that this process has the workflow.
     with _as_handler_error(phase.when):
         given = await run_when_function(phase.when, phase, workflow.phases, context, workflow._rules)
     _reraise_failed_chain_read(context)
-    return CONDITION_CACHE.store(phase, context, validate_dynamic_condition(given, phase, workflow.compile()))
+    condition = validate_dynamic_condition(given, phase, workflow.compile())
+    return cache.store(phase, context, condition, state_block)
 
 
 async def first_accepted_event(

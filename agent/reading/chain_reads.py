@@ -331,6 +331,42 @@ class _EarlierReads(ChainReads):
         return self._header
 
 
+@dataclass(slots=True, kw_only=True)
+class _LaterStateReads(ChainReads):
+    """The headers, logs and transactions of the pinned block, with the state that `later` reads."""
+
+    later: ChainReads
+
+    async def call(self, to: Address, data: bytes) -> bytes:
+        return await self.later.call(to, data)
+
+    async def call_many(self, calls: Sequence[tuple[Address, bytes]]) -> list[CallResult]:
+        return await self.later.call_many(calls)
+
+    async def simulate(self, request: Simulation) -> list[CallOutcome | None]:
+        return await self.later.simulate(request)
+
+    async def balance(self, account: Address) -> int:
+        return await self.later.balance(account)
+
+    async def nonce(self, account: Address) -> int:
+        return await self.later.nonce(account)
+
+    async def code(self, account: Address) -> bytes:
+        return await self.later.code(account)
+
+    async def storage(self, account: Address, slot: int) -> bytes:
+        return await self.later.storage(account, slot)
+
+
+def open_reads(point: ReadPoint, until: float) -> ChainReads:
+    """Return the reads of one handler call at this point."""
+    if point.state_at is None:
+        return ChainReads(point, until)
+    later = ChainReads(replace(point, at=point.state_at, state_at=None), until)
+    return _LaterStateReads(point, until, later.budget, _semaphore=later._semaphore, later=later)
+
+
 def _to_call_result(outcome: CallOutcome | None) -> CallResult:
     if outcome is None:
         return None

@@ -68,6 +68,8 @@ class ReadPoint:
     """A header that the agent has already fetched. It saves a request if it is the header of this block."""
     is_latest: bool = False
     """True if operators may read different blocks, because the handler makes an observation."""
+    state_at: ReadBlock | None = None
+    """A later block at which state is read, because endpoints may have pruned that of `at`."""
 
 
 def latest_read_point(chain: Chain, view: PhaseView) -> ReadPoint:

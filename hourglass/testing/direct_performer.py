@@ -15,6 +15,7 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
+from hourglass.workflow.authoring.authored_phase import ConditionCache
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import (
@@ -33,6 +34,8 @@ class DirectPerformer:
 
     workflows: Mapping[bytes, Workflow]
     egress: Egress | None = field(default=None, kw_only=True)
+    _conditions: ConditionCache = field(default_factory=ConditionCache, init=False, repr=False, compare=False)
+    """Each performer has its own, so that a simulated restart loses it, as that of a worker process does."""
 
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of the phase or task."""
@@ -95,7 +98,7 @@ class DirectPerformer:
         return await _run_with_timeout(timeout_s, function(workflow, request, _chain_source(work)))
 
     def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
-        request = build_worker_request(work)
+        request = build_worker_request(work) | {"conditions": self._conditions}
         if (others := _chain_source(work)) is not None:
             request["open_chain"] = others.open_chain
         if self.egress is not None:

@@ -301,21 +301,25 @@ class ConditionCache:
         default_factory=lambda: BoundedCache(CONDITION_CACHE_SIZE)
     )
 
-    def store(self, phase: Phase[Any], context: Context, given: Condition) -> Condition:
+    def store(
+        self, phase: Phase[Any], context: Context, given: Condition, state_block: int | None = None
+    ) -> Condition:
         """Cache the condition for this phase attempt, and return it."""
-        self._conditions[_attempt_cache_key(phase, context)] = given
+        self._conditions[_attempt_cache_key(phase, context, state_block)] = given
         return given
 
-    def get_cached(self, phase: Phase[Any], context: Context) -> Condition | None:
+    def get_cached(
+        self, phase: Phase[Any], context: Context, state_block: int | None = None
+    ) -> Condition | None:
         """Return the cached condition for this phase attempt, or None if it is not cached."""
-        return self._conditions.get(_attempt_cache_key(phase, context))
+        return self._conditions.get(_attempt_cache_key(phase, context, state_block))
 
 
-def _attempt_cache_key(phase: Phase[Any], context: Context) -> tuple[object, ...]:
+def _attempt_cache_key(phase: Phase[Any], context: Context, state_block: int | None) -> tuple[object, ...]:
     # After a reorg the same attempt may start in another block or with other inputs.
     start_block = None if context.reader is None else (context.reader.block, context.reader.time)
     inputs = hash((context.payload, *context.results.items()))
-    return phase, context.execution_id, context.attempt, context.operator, start_block, inputs
+    return phase, context.execution_id, context.attempt, context.operator, start_block, state_block, inputs
 
 
 async def call_when_function(function: When, context: Context, is_strict: bool) -> object:

@@ -3,12 +3,13 @@
 from collections.abc import Iterator
 from typing import Any
 
-from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.default_attempts import gains_from_attempts, has_owed_calls
 from hourglass.workflow.authoring.earlier_events import awaited_events, find_rival_wait, list_ancestors
 from hourglass.workflow.authoring.gate_checks import find_faults
 from hourglass.workflow.authoring.gates import follows_guarded_phase
 from hourglass.workflow.authoring.phase_lists import resolve_phases, stored_condition
+from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.waiting import is_left_to_operators
@@ -18,6 +19,8 @@ from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.rules import LATEST_RULES, Rules
 
 ADOPTION = f"Write `rules: {LATEST_RULES:d}` in hourglass.yaml"
+STATE_READS = ("read", "call", "balance", "nonce", "code", "storage", "simulate", "omit_failing")
+"""The methods of `ctx.chain` that fail at a block which the endpoint has pruned."""
 
 
 def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
@@ -35,6 +38,7 @@ def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
             ("always_has_result", _warn_of_needless_check(phase, workflow)),
             ("misses_early_event", _warn_of_early_event(phase, workflow)),
             ("skipped_by_outage", _warn_of_silent_skip(phase, workflow)),
+            ("wait_reads_state", _warn_of_state_read(phase, workflow)),
             ("single_attempt", _warn_of_single_attempt(phase, workflow)),
         ):
             yield from (Finding(Severity.WARNING, rule, text, phase.index) for text in texts)
@@ -101,6 +105,19 @@ def _warn_of_silent_skip(phase: Phase[Any], workflow: Workflow) -> Iterator[str]
         yield (
             f"{risk}, and the delivery of {delivering.name!r} depends on it. Write it as a branch, with "
             f"`@workflow.when(…)`{rules}. For a watched value or approvals, remove `skip_if_unmet`."
+        )
+
+
+def _warn_of_state_read(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
+    """Warn about a waiting function that needs state which endpoints may prune during its window."""
+    if phase._wait is None or phase.when is None or isinstance(phase.when, FixedCondition):
+        return
+    reach = Reach.of(phase.when)
+    if reach.uses_name("chain") and any(map(reach.uses_name, STATE_READS)):
+        yield (
+            "Its function reads contract state, which endpoints soon prune. Operators that restart during the wait "
+            "then sign nothing until its `timeout` has passed, and later attempts read newer state, which can change "
+            "the condition. Read the value in an earlier phase, or wait for it with `call_returns_true`."
         )
 
 

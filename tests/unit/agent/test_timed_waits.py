@@ -14,6 +14,7 @@ from support.nodes.mergeable_journal import MergeableMemoryJournal
 from agent.conditions.event_search import SearchCache
 from agent.conditions.timed_waits import evaluate_with_wait
 from agent.handlers import Invocation
+from agent.reading.read_point import ReadBlock
 from agent.rules.checks import ChainSnapshot, Rejection
 from agent.signer.signer import Signer
 from hourglass import all_of, any_of, at_time, call_returns_true, chain_event, not_
@@ -61,6 +62,7 @@ class Market:
     latest: int
     logged_in: int | None = None
     approved_in: int | None = None
+    state_read_at: ReadBlock | None = None
     state_machine = samples.MACHINE
 
     def clock(self):
@@ -107,6 +109,7 @@ def view_of(chain, started_block, attempt):
 
 def evaluate(condition, chain, started_block=FIRST, attempt=1, phase=WAITER, event=None):
     async def compute_condition(code):
+        chain.state_read_at = code.read_point.state_at or code.read_point.at
         assert (code.read_point.at.block, code.snapshot.view.deadline) == (FIRST, time_of(LAST))
         if isinstance(condition, HandlerError):
             raise condition
@@ -200,6 +203,25 @@ def test_the_branch_gets_the_event_and_a_recent_block_that_ended_its_wait(condit
     _, met = evaluate(condition, Market(305, **facts), 300, attempt, branch)
     assert (met.awaited and met.awaited.block, met.held_since and met.held_since.block) == seen
     assert met.result is None
+
+
+@pytest.mark.parametrize(
+    ("is_branch", "started_block", "attempt", "expected"),
+    [
+        (False, FIRST, 1, FIRST),
+        (False, 5_000, 2, 5_000),
+        (True, 300, 1, FIRST),
+        (True, 150, 2, FIRST),
+        (True, 151, 2, 151),
+    ],
+)
+def test_a_later_attempt_computes_the_condition_from_state_that_endpoints_still_have(
+    is_branch, started_block, attempt, expected
+):
+    branch = replace(WAITER, dependencies=(0,), metadata=EndedWait(0, 300, True).encode())
+    chain = Market(started_block + 5, logged_in=FIRST + 1)
+    evaluate(EVENT, chain, started_block, attempt, branch if is_branch else WAITER)
+    assert chain.state_read_at.block == expected
 
 
 @pytest.mark.parametrize(
