@@ -8,13 +8,17 @@ A phase and its fallbacks count as one phase, which has the name of the first.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from graphlib import TopologicalSorter
 from typing import NamedTuple
 
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.workflow.call_marks import owes_calls, returns_calls
-from hourglass.workflow.conditions.stored_waits import decode_whole_condition
+from hourglass.workflow.conditions.stored_waits import (
+    decode_whole_condition,
+    is_certified_without_handler,
+    wait_of,
+)
 from hourglass.workflow.conditions.trigger_conditions import is_dynamic
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, evaluate_from_results
@@ -281,7 +285,8 @@ def _plan_next(
         for result in outcome.execution.list_results()
         if result.key in undelivered and (result.expires_at or owner_time) < owner_time
     }
-    required = _require_phases(_list_acted(history, starts, given_up), workflow)
+    acted = list(_list_acted(history, starts, given_up))
+    required = _require_phases(acted, workflow)
     if isinstance(required, Objection):
         return required
     if objection := _check_new_version(required):
@@ -298,6 +303,7 @@ def _plan_next(
             for name, result in available.items()
             if result.execution.view.started_at > guard_resumed_at
         }
+    plan = _keep_ended_waits(plan, acted, history, available)
     if last.execution.workflow.definition_hash == workflow.definition_hash and owes_calls(
         workflow.definition
     ):
@@ -388,6 +394,45 @@ def _check_new_version(plan: ResumePlan) -> Objection | None:
                 remedy=RESTORE_PHASES,
             )
     return None
+
+
+def _keep_ended_waits(
+    plan: ResumePlan,
+    acted: Sequence[tuple[_Outcome, PhaseIndex]],
+    history: Sequence[_Outcome],
+    available: Mapping[str, PastResult],
+) -> ResumePlan:
+    """Also keep the certified end of each wait, with the phases before it. A new window could take the other branch.
+
+    Such a result has not acted, so it is left out where keeping it would stop the retry or an expired call.
+    """
+    outcomes = {outcome.execution.view.execution_id: outcome for outcome in history}
+    reusable = {*plan.kept, *available} - set(plan.expired)
+    for _, result in sorted(available.items()):
+        if result.name in plan.kept or not _ends_same_wait(result, plan.workflow.definition):
+            continue
+        fixed = [*acted, (outcomes[result.key[0]], result.index)]
+        wider = _require_phases(fixed, plan.workflow)
+        if isinstance(wider, Objection) or not set(wider.kept) <= reusable:
+            continue
+        wider = replace(wider, expired=plan.expired)
+        if not _check_new_version(wider) and not _check_work_remains(history[-1], wider):
+            plan, acted = wider, fixed
+    return plan
+
+
+def _ends_same_wait(result: PastResult, definition: WorkflowDefinition) -> bool:
+    """Return True if the result only says how a wait has ended, and this definition has that wait unchanged."""
+
+    def describe(phase: PhaseDefinition, owner: WorkflowDefinition) -> object:
+        dependencies = [owner.phases[each].name for each in phase.dependencies]
+        return phase.name, dependencies, phase.trigger_condition, wait_of(phase)
+
+    old = result.execution.workflow.definition
+    ended = old.phases[result.index]
+    return is_certified_without_handler(ended, result.value) and any(
+        describe(phase, definition) == describe(ended, old) for phase in definition.phases
+    )
 
 
 def _keep_completed(plan: ResumePlan, available: Mapping[str, PastResult]) -> ResumePlan:

@@ -145,6 +145,54 @@ async def test_a_branch_after_a_kept_wait_sees_the_event_that_ended_it_long_ago(
     assert office.effects == {"pay 7": 1, "thank": 1}
 
 
+def approval_or_lapse(terms=EXPIRING, window="5m", timeout="1m"):
+    flow = new_workflow()
+    rain = flow.immediate(name="rain", timeout=timeout)(returning(lambda: 80))
+    approval = chain_event(EMITTER, "Approved(uint256)")
+    pay = flow.when(approval, name="pay", after=[rain], **terms | {"timeout": window})(calling("pay"))
+    flow.otherwise(pay, name="reject", **terms)(calling("reject"))
+    return flow
+
+
+@pytest.mark.parametrize("starter", [None, AGGREGATOR], ids=["owner", "aggregator"])
+@pytest.mark.parametrize(
+    ("terms", "fix", "kept"),
+    [
+        (EXPIRING, {}, {"rain", "pay_wait"}),
+        (EXPIRING, {"timeout": "2m"}, {"rain", "pay_wait"}),
+        (OWED, {"timeout": "2m"}, {"rain", "pay_wait"}),
+        (EXPIRING, {"window": "6m"}, set()),
+    ],
+)
+async def test_the_end_of_a_wait_is_kept_unless_a_fix_changes_that_wait(office, terms, fix, kept, starter):
+    await office.publish(approval_or_lapse(terms))
+    failed = await office.insurer.start(event := await office.insurer.emit())
+    await office.world.log((keccak(b"Approved(uint256)"),), bytes(32))
+    await office.run(failed, ["pay"])
+    await office.publish(approval_or_lapse(terms, **fix))
+    assert set(await office.insurer.kept(await office.insurer.retry(failed, event, starter))) == kept
+
+
+async def test_only_the_owner_makes_an_expiring_call_on_the_end_of_a_wait_that_is_long_past(office):
+    await office.publish(approval_or_lapse())
+    failed = await office.insurer.start(event := await office.insurer.emit())
+    await office.world.log((keccak(b"Approved(uint256)"),), bytes(32))
+    await office.run(failed, ["pay"])
+    assert await predict(office, failed) is None
+    await office.world.advance(3 * 3_600)
+    assert "too old" in (await predict(office, failed)).detail
+    await office.run(await office.insurer.retry(failed, event))
+    assert office.effects == {"pay": 1}
+
+
+async def test_the_lapse_of_a_wait_for_an_expired_call_is_not_kept_when_the_owner_reruns_that_call(office):
+    await office.publish(two_steps(EXPIRING))
+    ended = await office.insurer.start(event := await office.insurer.emit())
+    assert not any((await office.run(ended, delivers=False))["close_wait"])
+    await office.run(await office.insurer.retry(ended, event))
+    assert office.effects == {"pay": 1, "close": 1}
+
+
 async def test_a_speculative_request_gets_the_kept_result_too(office):
     failed, event = await break_off(office, claims())
     retry, chain = await office.insurer.retry(failed, event), office.chain

@@ -1,0 +1,132 @@
+"""A wait's outcome, and what its branch sees, do not depend on an outage."""
+
+import pytest
+from life.chain import now
+from life.launch import HOUR, MINUTE
+
+from hourglass import Call, Context, all_of, any_of, at_time, call_returns_true, chain_event, not_
+from outages.actions import reboot_together, stopped
+from outages.outcomes import describe
+from outages.rig import COVER, FORWARDER, cover, play
+from outages.workflows import OWED, on_opened
+
+ANSWER = "Answered(uint256)"
+APPROVED = call_returns_true(cover.isApproved(1))
+
+
+def paid_and_rejected(world):
+    return world.service.count(cover.pay(1)), world.service.count(cover.reject(1))
+
+
+def review(condition, timeout="20m", terms=OWED, needs_event=False):
+    """Return a builder of a workflow that pays if the condition holds, and otherwise rejects."""
+
+    def build():
+        flow = on_opened("review")
+
+        @flow.when(condition, timeout=timeout, **terms)
+        async def pay(ctx: Context) -> Call:
+            return cover.reject(1) if needs_event and ctx.awaited_event is None else cover.pay(1)
+
+        @flow.otherwise(pay, **terms)
+        async def reject(ctx: Context) -> Call:
+            return cover.reject(1)
+
+        return flow
+
+    return build
+
+
+async def answer_within_an_hour(ctx: Context):
+    await ctx.chain.read(cover.isOpen())
+    return all_of(chain_event(COVER, ANSWER), not_(at_time(ctx.chain.time + HOUR)))
+
+
+@pytest.mark.soak
+def test_an_approval_after_its_time_limit_pays_nothing():
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(10 * MINUTE)
+        world.service.approve(1)
+        await world.stay_awake(16 * MINUTE)
+        assert paid_and_rejected(world) == (0, 1), await describe(world)
+
+    play(review(lambda ctx: all_of(APPROVED, not_(at_time(ctx.chain.time + 300)))), script)
+
+
+@pytest.mark.soak
+def test_the_handler_gets_the_event_that_ended_the_wait_during_an_outage():
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(2 * MINUTE)
+        async with stopped(world.operators):
+            world.chain.emit(COVER, ANSWER, 1)
+            await world.stay_awake(2 * MINUTE)
+            world.service.approve(1)
+            await world.sleep(15 * MINUTE)
+        await world.stay_awake(10 * MINUTE)
+        assert paid_and_rejected(world) == (1, 0), await describe(world)
+
+    play(review(any_of(chain_event(COVER, ANSWER), APPROVED), "1h", needs_event=True), script)
+
+
+@pytest.mark.soak
+def test_a_late_approval_does_not_count_after_a_reboot_early_in_the_window():
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(3 * MINUTE)
+        await reboot_together(world, world.operators, 3 * MINUTE)
+        end = world.executions[0].phase(0).started.deadline - 300
+        await world.stay_awake(end + 3 * MINUTE - world.chain.ledger.head.timestamp)
+        world.service.approve(1)
+        await world.stay_awake(8 * MINUTE)
+        assert paid_and_rejected(world) == (0, 1), await describe(world)
+
+    play(review(APPROVED), script)
+
+
+def test_a_wait_whose_function_reads_state_ends_in_the_attempt_after_a_restart():
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(2 * MINUTE)
+        await world.sleep(40 * MINUTE)
+        await reboot_together(world, world.operators)
+        world.chain.emit(COVER, ANSWER, 1)
+        await world.stay_awake(3 * MINUTE)
+        assert paid_and_rejected(world) == (0, 0), "the restart has not emptied the caches"
+        await world.wait_for(lambda: world.service.calls, HOUR)
+        assert paid_and_rejected(world) == (1, 0), await describe(world)
+
+    play(review(answer_within_an_hour, "1h", needs_event=True), script)
+
+
+def test_a_certified_wait_is_paid_after_an_outage_although_its_function_reads_state():
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(2 * MINUTE)
+        world.chain.emit(COVER, ANSWER, 1)
+        await world.stay_awake(1)
+        assert await world.wait_for(lambda: world.executions[0].phase(0).completed, 5 * MINUTE)
+        await reboot_together(world, world.operators, 40 * MINUTE)
+        await world.wait_for(lambda: world.service.calls, HOUR)
+        assert paid_and_rejected(world) == (1, 0), await describe(world)
+
+    play(review(answer_within_an_hour, "2h", needs_event=True), script)
+
+
+def test_a_certified_lapse_stands_in_a_resumed_execution():
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(3 * MINUTE)
+        await world.sleep(15 * MINUTE)
+        world.awake_until = now() + 10 * MINUTE
+        assert await world.wait_for(lambda: world.executions[0].phase(0).completed, 10 * MINUTE)
+        async with stopped(world.operators):
+            await world.stay_awake(18 * MINUTE)
+            world.service.approve(1)
+            await world.sleep(10 * MINUTE)
+        await world.stay_awake(20 * MINUTE)
+        assert len(world.executions) == 2
+        assert paid_and_rejected(world) == (0, 1), await describe(world)
+
+    play(review(APPROVED, terms={"deliver_to": FORWARDER, "calls_expire": "1h"}), script)
