@@ -225,3 +225,27 @@ async def test_why_and_a_replay_tell_that_the_time_of_a_wait_has_passed():
         assert "1h passed before" in (await Stage(network).why(execution)).sentence
         (attempt,) = await replayed(network, execution)
         assert set(verdicts(attempt).values()) == {ReplayVerdict.EXACT}
+
+
+@pytest.mark.parametrize("timeout_s", [7 * 86_400, 7 * 86_400 - 100, 7 * 86_400 - 300])
+def test_the_longest_window_leaves_five_minutes_to_certify_its_end(timeout_s):
+    waiter = compile_phases(f"act = when(PAID, timeout={timeout_s})")["act_wait"]
+    assert (waiter.timeout_s, wait_of(waiter).window_s) == (7 * 86_400, 7 * 86_400 - 300)
+
+
+@pytest.mark.parametrize(
+    ("read", "warns"), [("await ctx.chain.balance(bytes(20))", True), ("ctx.chain.time", False)]
+)
+def test_a_waiting_function_that_reads_state_gets_a_warning(read, warns):
+    helper = f"async def is_due(ctx):\n    return at_time({read} + 60)\n"
+    flow = load("act = when(is_due, timeout='1h')", helpers=helper).flow
+    assert ("wait_reads_state" in {finding.rule for finding in find_meaning_warnings(flow)}) is warns
+
+
+def test_reads_at_with_one_attempt_is_refused_after_a_phase_with_three_by_default():
+    phase = f"""
+@flow.when(n > 5, reads_at=n, attempts=1, {DELIVERS}, calls_expire='1h')
+async def act(ctx: Context) -> Call: ...
+"""
+    with pytest.raises(DefinitionError, match="can use up one of its attempts"):
+        load("last = join([n])", helpers=CALLS + phase).flow.compile()

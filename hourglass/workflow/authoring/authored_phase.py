@@ -196,8 +196,8 @@ class Phase(PhaseReference[T]):
     _awaits: Condition | None = None
     """For a phase that the compiler has added to wait for the next one, that branch's condition."""
     _has_default_attempts: bool = False
-    _is_dated_by_alarm: bool = False
-    """True if its calls expire from the time of an alarm that it directly follows, as with the rules 2."""
+    _alarm_streams: tuple[PhaseIndex, ...] = ()
+    """The streams from whose latest alarm its calls expire, as with the rules 2."""
     _is_corrected: bool = False
     """True if the phase follows the rules 1, but release 0.9.0 would refuse it or run it differently."""
 

@@ -6,6 +6,8 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
+from hourglass.workflow.authoring.default_attempts import count_attempts
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_dependencies
 from hourglass.workflow.conditions.trigger_conditions import (
     BlockThreshold,
     CallReturnsTrue,
@@ -27,6 +29,7 @@ from hourglass.workflow.definition import (
 )
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
+from hourglass.workflow.phases import PLANS
 from hourglass.workflow.rules import Rules
 from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.actions import CALL, CALLS, MAX_LIFETIME_S, MIN_LIFETIME_S, OWED, CallTerms
@@ -99,16 +102,40 @@ def add_call_terms(phase: Phase[Any], context: Context, calls: bytes) -> bytes:
 
 
 def _alarm_time(phase: Phase[Any], context: Context) -> int:
-    """Return the time of the alarm to which the phase responds, or 0 if it also waits for other phases.
+    """Return the time of the alarm to which the phase responds, or 0 if something else can delay its start.
 
-    An alarm can be mined long after its tick, and only then does the phase start.
+    An alarm can be mined long after its tick, and only then does the phase start. A stream without an alarm may have
+    ended much later than the others.
     """
-    after = phase.settings.after
-    streams = [each for each in after if isinstance(each, Phase) and each.result_type.python_type is Found]
-    if not phase._is_dated_by_alarm or len(streams) < len(after):
-        return 0
-    results = (context.results.get(stream.index) for stream in streams)
-    return max((decode_found(result).time for result in results if result), default=0)
+    results = map(context.results.get, phase._alarm_streams)
+    times = [decode_found(result).time if result else 0 for result in results]
+    return max(times, default=0) if all(times) else 0
+
+
+def with_alarm_streams(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
+    """Return the phase with the streams whose alarms date its calls, if it follows nothing else."""
+    sources = list(_list_sources(phase, earlier))
+    streams = [each for each in sources if each is not None and each.result_type.python_type is Found]
+    expires = phase.settings.calls_expire_s not in (None, OWED)
+    if not expires or PLANS[phase.phase_type].ticks or len(streams) < len(sources):
+        return phase
+    # A handler gets only its dependencies' results. A fallback must have the same dependencies as its phase.
+    if phase.settings.on_failure in ("fail", "continue"):
+        phase = with_dependencies(phase, streams)
+    return replace(phase, _alarm_streams=tuple(stream.index for stream in streams))
+
+
+def _list_sources(phase: Phase[Any], earlier: Phases) -> Iterator[Phase[Any] | None]:
+    """Yield the phase's dependencies, and None for one that is not defined yet.
+
+    A phase that the compiler has added to test a condition stands for its own dependencies.
+    """
+    for listed in phase.settings.after:
+        each = next(iter(resolve_phases([listed], earlier)), None)
+        if each is not None and (each._stated.test is not None or each._returns is not None):
+            yield from _list_sources(each, earlier)
+        else:
+            yield each
 
 
 def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:
@@ -118,12 +145,6 @@ def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:
         raise DefinitionError(
             f"{where}: `reads_at` needs a condition that compares results only, and must name one of their phases."
         )
-    if dependency.settings.attempts > 1 and phase.settings.attempts == 1:
-        # In its first attempt, operators can only repeat what they have signed before, with that date.
-        raise DefinitionError(
-            f"{where}: with `reads_at`, a retry of {dependency.name!r} can use up one of its attempts: give it at "
-            'least two, as in `timeout="1m", attempts=3`.'
-        )
     if (phase.settings.calls_expire_s or 0) < dependency.settings.timeout_s + MIN_LIFETIME_S:
         raise DefinitionError(
             f"{where}: with `reads_at`, its calls age from the start of {dependency.name!r}, which may take "
@@ -131,6 +152,18 @@ def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:
             "them, or omit `reads_at`."
         )
     return replace(phase, metadata=READS_AT_MARKER + bytes([dependency.index]))
+
+
+def check_attempts_with_reads_at(phase: Phase[Any], phases: Phases) -> None:
+    """Raise DefinitionError if a retry of the phase in `reads_at` could cost the branch its only attempt."""
+    if phase._branch is None or (index := read_dependency_of(phase.metadata)) is None:
+        return
+    if count_attempts(phases[index], phases) > 1 and count_attempts(phase, phases) == 1:
+        # In its first attempt, operators can only repeat what they have signed before, with that date.
+        raise DefinitionError(
+            f"phase {phase.name!r}: with `reads_at`, a retry of {phases[index].name!r} can use up one of its "
+            'attempts: give it at least two, as in `timeout="1m", attempts=3`.'
+        )
 
 
 def _awaited(phase: Phase[Any]) -> list[Condition]:

@@ -6,6 +6,7 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When, call_when_function
+from hourglass.workflow.authoring.call_expiry import check_attempts_with_reads_at
 from hourglass.workflow.authoring.comparisons import (
     find_misread_comparisons,
     has_new_comparison,
@@ -102,6 +103,7 @@ def compile_workflow(
                 f"phase {phase.name!r}: feeds would read {decimals_marker(read)!r} in its reducer's name or its "
                 "metadata as its decimals: remove that text."
             )
+        check_attempts_with_reads_at(phase, phases)
         _check_tick_value_size(phase, compiled_phase)
         _check_fallback_type(phase, compiled_phase, phases)
     check_gates(phases, rules)

@@ -178,7 +178,6 @@ class ConditionalPhases(PhaseGraph):
             trigger_condition=_encode(Always() if is_too_long else condition, where),
             when=in_code,
             _stated=Stated(written, written, is_three_valued=is_checked, insisted=insisted),
-            _is_dated_by_alarm=is_checked and bool(sources),
             _is_corrected=is_too_long and self._rules is Rules.UNSTATED,
             _filter_doubts=tuple(
                 leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt

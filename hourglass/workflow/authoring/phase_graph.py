@@ -13,7 +13,11 @@ from hourglass.workflow.authoring.authored_phase import (
     PhaseSettings,
     checkable,
 )
-from hourglass.workflow.authoring.call_expiry import check_calls_expire, parse_calls_expire
+from hourglass.workflow.authoring.call_expiry import (
+    check_calls_expire,
+    parse_calls_expire,
+    with_alarm_streams,
+)
 from hourglass.workflow.authoring.earlier_events import with_earlier_events
 from hourglass.workflow.authoring.gate_checks import is_corrected
 from hourglass.workflow.authoring.gates import add_gates
@@ -112,6 +116,7 @@ class PhaseGraph(AutomaticStarts):
         *decisions, added = add_gates(numbered, self.phases, self._rules)
         self.phases += decisions
         if self._rules >= Rules.CHECKED:
+            added = with_alarm_streams(added, self.phases)
             *waiters, added = add_wait(with_earlier_events(added, self.phases), self.phases)
             self.phases += waiters
         self.phases.append(added)

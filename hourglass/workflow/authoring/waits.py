@@ -93,16 +93,18 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
     if branch is phase and wait.waiter is not None:
         return _after_wait(compiled, branch, phases[wait.waiter])
     window_s = 0 if wait.form is WaitForm.OPEN_ENDED else branch.settings.timeout_s
+    if MAX_TIMEOUT_S - CERTIFICATION_S < window_s <= MAX_TIMEOUT_S:
+        window_s = MAX_TIMEOUT_S - CERTIFICATION_S  # No attempt can be longer, and each needs its margin.
     marks = StoredWait(wait.form, _awaited_part(stored_condition(branch)), window_s).encode()
     if wait.form is WaitForm.PLACEHOLDER:
         marks += SKIPPABLE_MARKER
     if branch is not phase and EARLIER_EVENTS_MARKER in branch.metadata:
         marks += EARLIER_EVENTS_MARKER
     # An invalid timeout must stay invalid, so that `validate` reports it.
-    margin_s = min(CERTIFICATION_S, max(0, MAX_TIMEOUT_S - window_s)) if window_s > 0 else 0
+    has_margin = 0 < window_s <= MAX_TIMEOUT_S
     return replace(
         compiled,
-        timeout_s=branch.settings.timeout_s + margin_s,
+        timeout_s=window_s + CERTIFICATION_S if has_margin else branch.settings.timeout_s,
         trigger_condition=_encode_gates(branch),
         metadata=compiled.metadata + marks,
     )

@@ -1,9 +1,10 @@
 """The calls of a monitor's response expire from the time of its alarm."""
 
 import pytest
+from meaning.comparison import following
 
 from agent.performers.python_worker import encode_result
-from hourglass import Call, Context, Workflow, contract, found
+from hourglass import Call, Context, Workflow, any_of, contract, found
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.rules import Rules, pin_rules
 from hourglass.workflow.streams.actions import split_terms
@@ -55,3 +56,55 @@ async def test_earlier_rules_keep_the_phases_start(rules):
 @pytest.mark.parametrize("options", [{"calls_expire": "never"}, {"follows_loss": True}])
 async def test_owed_calls_and_later_phases_are_not_dated_by_the_alarm(options):
     assert await date_of_response(Rules.CHECKED, **options) == 0
+
+
+OPTIONS = {"deliver_to": "0x" + "f0" * 20, "calls_expire": "10m"}
+
+
+def add_stream(monitor, name):
+    @monitor.continuous(name=name, interval="6s", until=True, tolerance="exact", depth=3)
+    async def stream(ctx: Context) -> bool:
+        return True
+
+    return stream
+
+
+async def date_with(decorator, *alarms):
+    """Return the date of the response that this decorator adds after one stream for each alarm."""
+
+    async def pause(ctx: Context) -> Call:
+        return VAULT.pause()
+
+    with following(Rules.CHECKED):
+        monitor = Workflow("monitor", operator_set=1, threshold="66.67%")
+        streams = {add_stream(monitor, f"stream{number}"): alarm for number, alarm in enumerate(alarms)}
+        response = decorator(monitor, *streams)(pause)
+        dependencies = [monitor.phases[index] for index in monitor.compile().phases[-1].dependencies]
+    results = {phase: streams.get(phase, True) for phase in dependencies}
+    encoded = await encode_result(response, context_for(response, results=results), VAULT.pause(), False)
+    return split_terms(encoded)[0].read_at
+
+
+@pytest.mark.parametrize(
+    "decorator",
+    [
+        lambda flow, stream: flow.conditional(when=found(stream), after=["stream0"], **OPTIONS),
+        lambda flow, stream: flow.conditional(when=found(0), after=[stream], timeout="5m", **OPTIONS),
+        lambda flow, stream: flow.when(lambda ctx: bool(ctx.result(stream)), after=[stream], **OPTIONS),
+        lambda flow, stream: flow.when(lambda ctx: bool(ctx.result(stream)), **OPTIONS),
+        lambda flow, stream: flow.immediate(after=[stream], timeout="1m", **OPTIONS),
+    ],
+    ids=["name", "index", "function", "function without after", "immediate"],
+)
+async def test_the_date_does_not_depend_on_the_spelling(decorator):
+    assert await date_with(decorator, Found(True, ALARM_AT)) == ALARM_AT
+
+
+@pytest.mark.parametrize(
+    ("other", "date"), [(Found(False), 0), (Found(True, ALARM_AT + 900), ALARM_AT + 900)]
+)
+async def test_a_response_to_either_stream_is_not_dated_before_both_have_ended(other, date):
+    def decorator(flow, first, second):
+        return flow.when(any_of(found(first), found(second)), **OPTIONS)
+
+    assert await date_with(decorator, Found(True, ALARM_AT), other) == date
