@@ -74,7 +74,8 @@ class Invocation:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
         request, snapshot, chain = self.request, self.snapshot, None
         slot, phase, view = request.slot, snapshot.phase, snapshot.view
-        chains, state_at = None, self.read_point and self.read_point.state_at
+        chains = None
+        state_at = None if self.read_point is None else self.read_point.state_at
         if self.read_point is not None:
             # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
             until = asyncio.get_running_loop().time() + timeout_s * READ_TIMEOUT_FRACTION
