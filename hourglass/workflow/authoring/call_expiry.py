@@ -145,6 +145,7 @@ def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:
         raise DefinitionError(
             f"{where}: `reads_at` needs a condition that compares results only, and must name one of their phases."
         )
+    _check_spare_attempt(phase, dependency, dependency.settings.attempts, phase.settings.attempts)
     if (phase.settings.calls_expire_s or 0) < dependency.settings.timeout_s + MIN_LIFETIME_S:
         raise DefinitionError(
             f"{where}: with `reads_at`, its calls age from the start of {dependency.name!r}, which may take "
@@ -155,13 +156,18 @@ def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:
 
 
 def check_attempts_with_reads_at(phase: Phase[Any], phases: Phases) -> None:
-    """Raise DefinitionError if a retry of the phase in `reads_at` could cost the branch its only attempt."""
+    """Raise DefinitionError if the default attempts, which later phases decide, do not suit a `reads_at`."""
     if phase._branch is None or (index := read_dependency_of(phase.metadata)) is None:
         return
-    if count_attempts(phases[index], phases) > 1 and count_attempts(phase, phases) == 1:
+    read = phases[index]
+    _check_spare_attempt(phase, read, count_attempts(read, phases), count_attempts(phase, phases))
+
+
+def _check_spare_attempt(phase: Phase[Any], read: Phase[Any], read_attempts: int, attempts: int) -> None:
+    if read_attempts > 1 and attempts == 1:
         # In its first attempt, operators can only repeat what they have signed before, with that date.
         raise DefinitionError(
-            f"phase {phase.name!r}: with `reads_at`, a retry of {phases[index].name!r} can use up one of its "
+            f"phase {phase.name!r}: with `reads_at`, a retry of {read.name!r} can use up one of its "
             'attempts: give it at least two, as in `timeout="1m", attempts=3`.'
         )
 
