@@ -140,7 +140,7 @@ class TimedWaits:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         slot = request.slot._replace(execution_id=execution_id, phase_index=index, attempt=view.attempt)
         window = await self._find_window(slot, view, wait, started)
-        results = tuple(each for each in request.dependency_results if each[0] in definition.dependencies)
+        results = tuple(entry for entry in request.dependency_results if entry[0] in definition.dependencies)
         waiter = replace(
             code,
             request=replace(

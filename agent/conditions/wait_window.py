@@ -67,14 +67,14 @@ class WindowSearch:
             for time in self.history.changing_times
         ]
         moments = {start, last, *filter(None, reached)}
-        changes = self.history.changing_blocks | {each.block for each in filter(None, reached)}
+        changes = self.history.changing_blocks | {moment.block for moment in filter(None, reached)}
         before = {number - 1 for number in changes if number <= last.block}
         if self.window.has_passed:
             before.add(last.block)  # The block's own time precedes the window's end.
         for number in changes | {number for number in before if number >= readable_from} | set(others):
             if start.block < number <= last.block:
                 moments.add(await fetch_block(BlockNumber(number), self.chain))
-        return sorted(moments, key=lambda each: (each.block, each.time))
+        return sorted(moments, key=lambda moment: (moment.block, moment.time))
 
     async def _make_calls(self, number: BlockNumber) -> None:
         history = self.history

@@ -212,14 +212,14 @@ class Authorization:
             return ""
         head, sources = await self.chain.head(), list[PastExecution]()
         if self.accounts is not None and state_machine == self.chain.state_machine:
-            found = await Resumes(self.chain, self.accounts).find_sources(upstream, head)
-            if isinstance(found, Objection):
-                return f"is a retry that operators refuse: {found.detail.removesuffix('.')}"
-            sources += found
+            kept_from = await Resumes(self.chain, self.accounts).find_sources(upstream, head)
+            if isinstance(kept_from, Objection):
+                return f"is a retry that operators refuse: {kept_from.detail.removesuffix('.')}"
+            sources += kept_from
         else:
             # Without that state machine's schedules and deliveries, its plan is unknown.
-            past = [await read_past_execution(machine, each) for each in retried]
-            has_calls = any(result.has_calls for each in past for result in each.list_results())
+            past = [await read_past_execution(machine, view) for view in retried]
+            has_calls = any(result.has_calls for earlier in past for result in earlier.list_results())
             sources += past if has_calls or is_marked(workflow.definition) else ()
         guard = await read_guard(self.chain, policy, head)
         judges = Judges(policies=[policy], guards=[guard] if guard else [])

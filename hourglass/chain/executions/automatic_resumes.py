@@ -28,7 +28,7 @@ def objection_to_aggregator(
 ) -> Objection | None:
     """Return why only the schedule's owner may start this retry at this time, or None."""
     last, definition = executions[-1], plan.workflow.definition
-    has_calls = any(result.has_calls for each in executions for result in each.list_results())
+    has_calls = any(result.has_calls for earlier in executions for result in earlier.list_results())
     if last.view.status is ExecutionStatus.CANCELLED:
         cause = "was cancelled"
     elif not is_marked(last.workflow.definition) or not is_marked(definition):
@@ -74,12 +74,14 @@ def _find_stale_value(plan: ResumePlan, time: int) -> str | None:
             if (kept := plan.kept_at(index)) is None or not kept.signed:
                 continue
             later = {target, *before} - {index, *list_ancestors(definition, index)}
-            allowed_s = sum(_longest_run_s(definition, each) for each in later) + STALENESS_MARGIN_S
+            allowed_s = (
+                sum(_longest_run_s(definition, later_index) for later_index in later) + STALENESS_MARGIN_S
+            )
             if time > kept.execution.phases[kept.index].deadline + allowed_s:
                 return kept.name
     return None
 
 
 def _longest_run_s(definition: WorkflowDefinition, index: PhaseIndex) -> int:
-    members = (definition.phases[each] for each in definition.fallback_chain(index))
+    members = (definition.phases[member] for member in definition.fallback_chain(index))
     return sum(phase.timeout_s * phase.options.effective_max_attempts for phase in members)

@@ -51,14 +51,14 @@ async def objection_to_sources(
     """Return why a retry of this definition must not keep results of these executions, or None. Raises ChainError."""
     if not sources:
         return None
-    foreign = [each for each in sources if each.workflow.definition_hash != definition_hash]
+    foreign = [source for source in sources if source.workflow.definition_hash != definition_hash]
     for policy in judges.policies:
         if untrusted := await _find_untrusted(chain, policy, foreign, head):
             return Objection(
                 f"{untrusted.label} has results to keep, but policy {policy} has not trusted its definition "
                 f"0x{untrusted.workflow.definition_hash.hex()}, or has revoked it."
             )
-    oldest = min(sources, key=lambda each: each.view.started_at)
+    oldest = min(sources, key=lambda source: source.view.started_at)
     for consumer in judges.consumers:
         if oldest.view.started_at < int.from_bytes(
             await _view(chain, consumer, head, "notBefore", contract=CONSUMER)

@@ -106,7 +106,7 @@ async def _list_starts(
 ) -> AsyncIterator[_Start]:
     """Yield the starts from a block on, of these initiators or of all."""
     topic = load_contract("WorkflowStateMachine").event_topic("WorkflowExecutionStarted")
-    wanted = tuple(each.rjust(WORD_BYTES, b"\0") for each in sorted(initiators)) or None
+    wanted = tuple(account.rjust(WORD_BYTES, b"\0") for account in sorted(initiators)) or None
     read, head = (
         partial(chain.logs_matching, chain.state_machine, (topic, None, None, wanted)),
         await chain.head(),

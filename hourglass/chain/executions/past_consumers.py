@@ -72,15 +72,15 @@ class PastConsumers:
         self, versions: Mapping[WorkflowId, RegisteredWorkflow], phases: Sequence[VersionPhase]
     ) -> dict[VersionPhase, set[Address]]:
         """Return the consumers of those phases that have ever had one. Raises ChainError."""
-        found = {}
+        consumers = {}
         for phase, named in (await self.records.read_named_consumers(phases)).items():
             accounts, registered_at = {named.account}, versions[phase[0]].registered_at
             if named.account == ZERO_ADDRESS or named.named_at > registered_at + SETUP_S:
                 if (key := (phase, named.named_at)) not in self._replaced:
                     self._replaced[key] = await self._search(phase, registered_at, named.named_at)
                 accounts |= self._replaced[key]
-            found[phase] = accounts - {ZERO_ADDRESS}
-        return found
+            consumers[phase] = accounts - {ZERO_ADDRESS}
+        return consumers
 
     async def _search(self, phase: VersionPhase, since: int, until: int) -> frozenset[Address]:
         chain, head = self.chain, await self.chain.head()

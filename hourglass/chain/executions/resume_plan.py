@@ -195,7 +195,7 @@ class ResumePlan:
         for index, phase in enumerate(definition.phases):
             if phase.trigger_condition and primary_of(definition, PhaseIndex(index)) not in idle:
                 condition = decode_whole_condition(phase)
-                awaited.update(each.phase_index for each in awaited_deliveries(condition))
+                awaited.update(delivery.phase_index for delivery in awaited_deliveries(condition))
                 # Code can build a wait for the delivery of any dependency.
                 awaited.update(phase.dependencies if is_dynamic(condition) else ())
         results = (self.kept_at(index) for index in sorted(awaited))
@@ -217,12 +217,12 @@ def primary_name(definition: WorkflowDefinition, index: PhaseIndex) -> str:
 
 def list_ancestors(definition: WorkflowDefinition, index: PhaseIndex) -> set[PhaseIndex]:
     """Return the phases for which this one waits, at any depth. None of them is a fallback."""
-    found, waiting = set[PhaseIndex](), [index]
+    ancestors, waiting = set[PhaseIndex](), [index]
     while waiting:
-        new = set(definition.phases[waiting.pop()].dependencies) - found
-        found |= new
+        new = set(definition.phases[waiting.pop()].dependencies) - ancestors
+        ancestors |= new
         waiting += new
-    return found
+    return ancestors
 
 
 def plan_resume(
@@ -361,7 +361,7 @@ def _require_phases(
                     f"{outcome.execution.label} has acted on another outcome of phase {name!r} than an earlier one."
                 )
             if result is None:
-                barred.update(definition.phases[each].name for each in definition.fallback_chain(index))
+                barred.update(definition.phases[member].name for member in definition.fallback_chain(index))
     return ResumePlan(workflow, {name: result for name, result in fixed.items() if result}, barred)
 
 
@@ -372,16 +372,18 @@ def _check_new_version(plan: ResumePlan) -> Objection | None:
     for name, result in plan.kept.items():
         subject = f"Phase {name!r} must keep its result of execution 0x{result.key[0].hex()}, but"
         old = result.execution.workflow.definition
-        members = [old.phases[each].name for each in old.fallback_chain(primary_of(old, result.index))]
+        members = [old.phases[member].name for member in old.fallback_chain(primary_of(old, result.index))]
         if name not in indices:
             return Objection(f"{subject} version {plan.workflow.version} lacks it.", remedy=RESTORE_PHASES)
-        if any(primary_name(definition, indices[each]) != name for each in members if each in indices):
+        if any(primary_name(definition, indices[member]) != name for member in members if member in indices):
             detail = f"{subject} it or its fallback now stands in for another phase, or runs beside it."
             return Objection(detail, remedy=RESTORE_PHASES)
         phase = definition.phases[indices[name]]
         if not _can_sign_again(definition, indices[name]):
             return Objection(f"{subject} it has ticks or a trigger source, so operators cannot repeat that.")
-        if new := [definition.phases[each].name for each in phase.dependencies if each not in known]:
+        if new := [
+            definition.phases[dependency].name for dependency in phase.dependencies if dependency not in known
+        ]:
             detail = f"{subject} it now waits for phase {new[0]!r}, which could rule it out."
             return Objection(detail, remedy=RESTORE_PHASES)
         if _decide(phase, known) is False:
@@ -425,7 +427,7 @@ def _ends_same_wait(result: PastResult, definition: WorkflowDefinition) -> bool:
     """Return True if the result only says how a wait has ended, and this definition has that wait unchanged."""
 
     def describe(phase: PhaseDefinition, owner: WorkflowDefinition) -> object:
-        dependencies = [owner.phases[each].name for each in phase.dependencies]
+        dependencies = [owner.phases[dependency].name for dependency in phase.dependencies]
         return phase.name, dependencies, phase.trigger_condition, wait_of(phase)
 
     old = result.execution.workflow.definition
@@ -440,7 +442,7 @@ def _keep_completed(plan: ResumePlan, available: Mapping[str, PastResult]) -> Re
     definition, kept, known = plan.workflow.definition, dict(plan.kept), plan.known_results()
     for index in _primaries_in_order(definition):
         phase = definition.phases[index]
-        if index in known or not all(each in known for each in phase.dependencies):
+        if index in known or not all(dependency in known for dependency in phase.dependencies):
             continue
         if phase.options.skip_if_unmet and _decide(phase, known) is False:
             known[index] = None
@@ -470,7 +472,7 @@ def _check_work_remains(last: _Outcome, plan: ResumePlan) -> Objection | None:
 
 def _can_sign_again(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
     """Return False if the phase's result needs new tick certificates, or a new transaction of a trigger source."""
-    members = (definition.phases[each] for each in definition.fallback_chain(index))
+    members = (definition.phases[member] for member in definition.fallback_chain(index))
     return not any(
         PLANS[phase.phase_type].ticks or phase.options.trigger_mode is TriggerMode.SOURCE for phase in members
     )
@@ -486,9 +488,9 @@ def _decide(phase: PhaseDefinition, known: Mapping[PhaseIndex, bytes | None]) ->
     """Return the outcome of the phase's condition, or None if the known results do not decide it."""
     if not phase.trigger_condition:
         return True
-    if not all(each in known for each in phase.dependencies):
+    if not all(dependency in known for dependency in phase.dependencies):
         return None
-    results = [(each, known[each]) for each in phase.dependencies]
+    results = [(dependency, known[dependency]) for dependency in phase.dependencies]
     return evaluate_from_results(decode(phase.trigger_condition, phase.dependencies), results)
 
 

@@ -80,7 +80,7 @@ class Resume:
     @property
     def has_calls(self) -> bool:
         """True if an earlier execution has returned calls."""
-        return any(result.has_calls for each in self.executions for result in each.list_results())
+        return any(result.has_calls for earlier in self.executions for result in earlier.list_results())
 
 
 async def objection_to_automatic_resume(
@@ -122,13 +122,13 @@ async def objection_to_other_starts(
     if (
         claimed is None
         or owner == first.initiator
-        or (found := await find_starting_event(chain, claimed)) is None
+        or (located := await find_starting_event(chain, claimed)) is None
     ):
         return None
     workflow = resume.plan.workflow
     return await objection_to_followers(
         chain, accounts, resume.executions, resume.plan, owner
-    ) or await objection_to_manual_run(chain, workflow.creator, workflow.definition.name, owner, *found)
+    ) or await objection_to_manual_run(chain, workflow.creator, workflow.definition.name, owner, *located)
 
 
 @dataclass(slots=True)
@@ -176,11 +176,11 @@ class Resumes:
             objection := objection_to_aggregator(resume.executions, resume.plan, start.time)
         ):
             return objection
-        versions = [each async for each in versions_back_from(self.chain, version, MAX_VERSIONS)]
+        versions = [earlier async for earlier in versions_back_from(self.chain, version, MAX_VERSIONS)]
         places = list_places(resume.executions, versions, resume.plan)
         # Any consumer may act on what is decided from a kept result.
         phases = _list_phases(versions) if resume.plan.kept else [phase for phase, _ in places]
-        by_id = {each.workflow_id: each for each in versions}
+        by_id = {earlier.workflow_id: earlier for earlier in versions}
         consumers = await self._consumers.find(by_id, list(dict.fromkeys(phases)))
         if objection := await self._object_to_consumers(resume.plan, places, by_id, consumers):
             return objection
@@ -188,7 +188,7 @@ class Resumes:
             await self._object_to_sources(resume.plan, by_id, consumers, guard, head),
             await self._object_to_undelivered(resume.plan, head),
         ]
-        return max(filter(None, objections), key=lambda each: each.is_final, default=resume)
+        return max(filter(None, objections), key=lambda objection: objection.is_final, default=resume)
 
     async def find_sources(self, retry: ExecutionView, head: Block) -> Sequence[PastExecution] | Objection:
         """Return the executions from which a retry keeps results."""
@@ -209,7 +209,7 @@ class Resumes:
         head: Block,
     ) -> Resume | Objection:
         resumed_at = 0 if guard is None else await read_resumed_at(self.chain, guard, head)
-        ends = tuple((each.execution_id, each.status, each.resolved) for each in views)
+        ends = tuple((view.execution_id, view.status, view.resolved) for view in views)
         key = ends, start, version.workflow_id, version.definition_hash, resumed_at
         if (resume := self._plans.get(key)) is None:
             resume = await self._read_plan(views, version, start, resumed_at, head)
@@ -235,9 +235,9 @@ class Resumes:
             if execution.view.initiator != schedule or not execution.results:
                 return Objection(f"{execution.label} has no result, or another schedule.")
         starts = [*[await self._read_start(view) for view in views[1:]], start]
-        owner_time = max((each.time for each in starts if each.is_by_owner), default=0)
+        owner_time = max((retry.time for retry in starts if retry.is_by_owner), default=0)
         undelivered = set[ResultKey]()
-        for result in (result for each in executions for result in each.list_results()):
+        for result in (result for earlier in executions for result in earlier.list_results()):
             if await self._has_expired_undelivered(result, owner_time, head):
                 undelivered.add(result.key)
         # No earlier verdict is relied on, because the creator can register a version whose quorum checks nothing.
@@ -290,15 +290,17 @@ class Resumes:
         if not (sources := plan.list_sources()):
             return None
         chain, own, policies = self.chain, plan.workflow.definition_hash, set[Address]()
-        if any(each.workflow.definition_hash != own for each in sources):
-            for policy in {await read_policy(chain, each, head) for each in _list_accounts(consumers)}:
+        if any(source.workflow.definition_hash != own for source in sources):
+            for policy in {await read_policy(chain, account, head) for account in _list_accounts(consumers)}:
                 if policy is not None and await may_accept(
                     chain, policy, sources[0].view.initiator, own, head
                 ):
                     policies.add(policy)
         # A new consumer rejects every execution from before its deployment, which withdraws nothing.
-        last = max(each.workflow.version for each in sources)
-        earlier = {phase: each for phase, each in consumers.items() if by_id[phase[0]].version <= last}
+        last = max(source.workflow.version for source in sources)
+        earlier = {
+            phase: accounts for phase, accounts in consumers.items() if by_id[phase[0]].version <= last
+        }
         judges = Judges(_list_accounts(earlier), sorted(policies), [guard] if guard else [])
         return await objection_to_sources(chain, judges, sources, own, head)
 
@@ -369,7 +371,7 @@ async def objection_on_destination(
     Its consumers cannot be read from here, so only a phase that returns calls may have had one. Raises ChainError.
     """
     past = [await read_past_execution(chain, view) for view in executions]
-    versions = [each async for each in versions_back_from(chain, past[-1].workflow, MAX_VERSIONS)]
+    versions = [version async for version in versions_back_from(chain, past[-1].workflow, MAX_VERSIONS)]
     is_calls = _recognize_calls(past)
     places = {phase: result for phase, result in list_places(past, versions) if not is_calls(result)}
     consumed = await find_remotely_consumed(chain, reports, chain_id, list(places)) if places else None
@@ -390,7 +392,7 @@ def _list_accounts(consumers: Consumers) -> list[Address]:
 
 def _recognize_calls(executions: Iterable[PastExecution]) -> Callable[[PastResult], bool]:
     """Return a test for results that are calls, or the empty result of a phase that is known to return calls."""
-    names = {result.name for each in executions for result in each.list_results() if result.has_calls}
+    names = {result.name for earlier in executions for result in earlier.list_results() if result.has_calls}
 
     def is_calls(result: PastResult) -> bool:
         phase = result.execution.workflow.definition.phases[result.index]

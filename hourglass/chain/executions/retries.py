@@ -204,10 +204,10 @@ async def find_repetition(chain: Chain, execution: ExecutionView, index: PhaseIn
         return None
     definition = (await fetch_execution_workflow(chain, execution.execution_id)).definition
     names, completed = [phase.name for phase in definition.phases], await _list_completions(chain, execution)
-    own = [each for each in completed if each.name == names[index]]
-    if any(each.name == names[index] or not _list_unrepeated([each], own) for each in counted):
+    own = [result for result in completed if result.name == names[index]]
+    if any(result.name == names[index] or not _list_unrepeated([result], own) for result in counted):
         return Repetition.SAME
-    if not (missing := {each.name for each in _list_unrepeated(counted, completed)}):
+    if not (missing := {result.name for result in _list_unrepeated(counted, completed)}):
         return None
     undecided = {
         name

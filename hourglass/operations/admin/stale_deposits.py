@@ -38,15 +38,15 @@ async def find_stale_deposits(
     Raises ChainError. Unless `is_strict` is set, a chain that cannot be read causes only a warning.
     """
     search = _Search(former, new, frozenset(aggregators) - {former})
-    found, creators = list[StaleDeposit](), list[Address]()
+    stale, creators = list[StaleDeposit](), list[Address]()
     for config in (None, *payer.network.chains):
         try:
             if config is None:
                 creators = await _read_creators(payer)
-                found += await search.run(payer.chain, creators)
+                stale += await search.run(payer.chain, creators)
             elif creators:
                 async with open_remote_deliveries(config.to_chain_config(), monotonic=True) as remote:
-                    found += await search.run(remote.chain, creators)
+                    stale += await search.run(remote.chain, creators)
         except ChainError as error:
             scope = "" if config is None else f" on chain {config.chain_id}"
             error.detail = f"The gas deposits{scope} could not be checked. {error.detail}"
@@ -54,7 +54,7 @@ async def find_stale_deposits(
                 error.detail += " To change the account anyway, pass --force."
                 raise
             payer.progress.warn(error.detail)
-    return found
+    return stale
 
 
 async def _read_creators(payer: Payer) -> list[Address]:

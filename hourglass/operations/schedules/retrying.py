@@ -122,7 +122,7 @@ async def _judge(
         raise _refusal(resume.detail, resume.remedy)
     if reports := await open_reports(account.chain, account.network.chain):
         versions = (
-            each.workflow_id for each in reversed(await versions_up_to(account.chain, executions[-1]))
+            version.workflow_id for version in reversed(await versions_up_to(account.chain, executions[-1]))
         )
         for chain_id in await reports.destinations_of(*versions):
             if objection := await objection_on_destination(

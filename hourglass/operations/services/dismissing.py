@@ -46,17 +46,17 @@ class Dismissal:
     @property
     def running(self) -> list[ExecutionId]:
         """The executions to cancel."""
-        return [each.start.execution for each in self.history.executions if each.is_running]
+        return [execution.start.execution for execution in self.history.executions if execution.is_running]
 
     @property
     def acted(self) -> list[Delivery]:
         """The results that have been delivered."""
-        return [each for each in self.history.deliveries if each.state is DeliveryState.DELIVERED]
+        return [delivery for delivery in self.history.deliveries if delivery.state is DeliveryState.DELIVERED]
 
     @property
     def can_still_act(self) -> list[Delivery]:
         """The certified results that await their delivery, which no dismissal prevents."""
-        return [each for each in self.history.deliveries if each.state is DeliveryState.PENDING]
+        return [delivery for delivery in self.history.deliveries if delivery.state is DeliveryState.PENDING]
 
     @property
     def objection(self) -> str:
@@ -64,7 +64,7 @@ class Dismissal:
         subject = name_event(self.event)
         if self.history.is_unread:
             return f"{subject} could not be read in full, so it may have a call that can still act."
-        for call in (each for each in self.history.deliveries if each.is_open_call):
+        for call in (delivery for delivery in self.history.deliveries if delivery.is_open_call):
             return (
                 f"{subject} has certified calls that can still act, from phase {call.name!r} of execution "
                 f"{call.execution.label}. Anyone can deliver them, so a dismissal would not stop them."
@@ -111,11 +111,18 @@ async def plan_for_events(
     reading = await _read_account(payer, workflow)
     dismissals = _list_dismissals(reading)
     chosen = [_find(dismissals, name, reading) for name in names]
-    all_lost = [each for each in dismissals.values() if lost and each.event.outcome is EventOutcome.LOST]
-    chosen += [each for each in all_lost if not each.objection]
-    spared = tuple(each.objection for each in all_lost if each.objection)
+    all_lost = [
+        dismissal
+        for dismissal in dismissals.values()
+        if lost and dismissal.event.outcome is EventOutcome.LOST
+    ]
+    chosen += [dismissal for dismissal in all_lost if not dismissal.objection]
+    spared = tuple(dismissal.objection for dismissal in all_lost if dismissal.objection)
     return DismissalPlan(
-        workflow, list({each.history.log: each for each in chosen}.values()), reading.gaps, spared
+        workflow,
+        list({dismissal.history.log: dismissal for dismissal in chosen}.values()),
+        reading.gaps,
+        spared,
     )
 
 
@@ -129,30 +136,32 @@ async def dismiss(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
             Reason.CONTRACT_MISSING, "The network file has no `chain.deliveries`, which records dismissals."
         )
     # The record comes first, so that no aggregator starts the event again once its execution has ended.
-    for each in (each for each in plan.dismissals if not each.history.is_dismissed):
-        log = each.history.log
-        address = dismissal_address(plan.workflow, log.transaction, await _read_index(payer, each.history))
+    for dismissal in (planned for planned in plan.dismissals if not planned.history.is_dismissed):
+        log = dismissal.history.log
+        address = dismissal_address(
+            plan.workflow, log.transaction, await _read_index(payer, dismissal.history)
+        )
         await payer.send(deliveries.build_set_starter_call(address), "Recording the dismissal")
     await _cancel_running(payer, plan.dismissals)
     if is_for_safe():
         return plan.dismissals
     # An execution or a result can have come since the plan.
     dismissals = await _read_again(payer, plan)
-    if not any(each.running for each in dismissals):
+    if not any(dismissal.running for dismissal in dismissals):
         return dismissals
     await _cancel_running(payer, dismissals)
     return await _read_again(payer, plan)
 
 
 async def _cancel_running(payer: Payer, dismissals: Sequence[Dismissal]) -> None:
-    for execution_id in (execution for each in dismissals for execution in each.running):
+    for execution_id in (execution for dismissal in dismissals for execution in dismissal.running):
         await cancel_if_running(payer, execution_id)
 
 
 async def _read_again(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
     """Return the planned events as they are now."""
     current = _list_dismissals(await _read_account(payer, plan.workflow))
-    return [current.get(each.history.log, each) for each in plan.dismissals]
+    return [current.get(dismissal.history.log, dismissal) for dismissal in plan.dismissals]
 
 
 async def _read_account(payer: Payer, workflow: str) -> AccountReading:
@@ -168,48 +177,51 @@ async def _read_account(payer: Payer, workflow: str) -> AccountReading:
 
 
 def _list_dismissals(reading: AccountReading) -> dict[TriggerLog, Dismissal]:
-    events = {(each.block, each.log_index, each.transaction_hash): each for each in reading.account.entries}
+    events = {
+        (entry.block, entry.log_index, entry.transaction_hash): entry for entry in reading.account.entries
+    }
     return {log: Dismissal(events[log[:3]], history) for log, history in sorted(reading.histories.items())}
 
 
 def _find(dismissals: dict[TriggerLog, Dismissal], name: EventName, reading: AccountReading) -> Dismissal:
     subject = f"Transaction 0x{name.transaction.hex()}"
-    found = [
+    matches = [
         dismissal
         for log, dismissal in dismissals.items()
         if log.transaction == name.transaction and name.log_index in (None, log.log_index)
     ]
-    if not found:
+    if not matches:
         place = "" if name.log_index is None else f" at log index {name.log_index}"
         error = unknown_name_error(
             " ".join((f"{subject} has no event{place} in the service's account.", *reading.gaps))
         )
         error.advice = "Run the command again, which continues the search." if reading.gaps else STATUS_ADVICE
         raise error
-    if len(found) > 1:
-        indices = ", ".join(str(each.event.log_index) for each in found)
+    if len(matches) > 1:
+        indices = ", ".join(str(match.event.log_index) for match in matches)
         raise invalid_config_error(
             f"{subject} has events at the log indices {indices}. Name one as --event 0x{name.transaction.hex()}:INDEX."
         )
-    if (outcome := found[0].event.outcome) in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED):
+    if (outcome := matches[0].event.outcome) in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED):
         state = "has acted" if outcome is EventOutcome.ACTED else "needed no action"
         raise invalid_config_error(f"{subject} has an event that {state}, so there is nothing to dismiss.")
-    if objection := found[0].objection:
+    if objection := matches[0].objection:
         error = invalid_config_error(objection)
         error.advice = (
             "Run the command again, which continues the reading."
-            if found[0].history.is_unread
+            if matches[0].history.is_unread
             else OPEN_CALL_ADVICE
         )
         raise error
-    return found[0]
+    return matches[0]
 
 
 async def _read_index(payer: Payer, history: EventHistory) -> int:
     """Return the log's position in its transaction, from the receipt."""
     log = history.log
     positions = [
-        (each.block, each.log_index) for each in await payer.chain.transaction_logs(TxHash(log.transaction))
+        (emitted.block, emitted.log_index)
+        for emitted in await payer.chain.transaction_logs(TxHash(log.transaction))
     ]
     if log[:2] not in positions:
         raise ChainError(Reason.BLOCK_REPLACED, f"A reorg has moved transaction 0x{log.transaction.hex()}.")

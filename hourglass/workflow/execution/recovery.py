@@ -164,13 +164,15 @@ def _following(run: EventRun, missed: PhaseIndex, skipped_only: bool = False) ->
     """Return a phase, the phases that it stands in for, and those that depend on them, or only the skipped ones."""
     definition = run.definition
     indices = [PhaseIndex(index) for index in range(len(definition.phases))]
-    found = {index for index in indices if missed in definition.fallback_chain(index)}
+    reached = {index for index in indices if missed in definition.fallback_chain(index)}
     later = [
         index for index in indices if not skipped_only or run.state.phase(index).status is PhaseStatus.SKIPPED
     ]
-    while more := {index for index in later if found & set(definition.phases[index].dependencies)} - found:
-        found |= more
-    return found
+    while (
+        more := {index for index in later if reached & set(definition.phases[index].dependencies)} - reached
+    ):
+        reached |= more
+    return reached
 
 
 def find_cause(run: EventRun) -> MissCause | None:
@@ -191,12 +193,17 @@ def _after_miss(event: EventFacts, runs: Sequence[EventRun]) -> Need:
     subject = f"Phase {run.definition.phases[index].name!r} of execution 0x{run.state.execution_id.hex()}"
     reason, detail = _describe_miss(subject, cause)
     if acted := sorted(
-        {each.definition.phases[i].name for each in runs for i in each.effects if each.results.get(i)}
+        {
+            earlier.definition.phases[i].name
+            for earlier in runs
+            for i in earlier.effects
+            if earlier.results.get(i)
+        }
     ):
         detail += f" Do not repeat the action of {', '.join(map(repr, acted))}, whose result is certified."
     if cause is MissCause.PERMANENT:
         return Need(Step.LOST, reason, detail, cause)
-    failures = sum(find_cause(each) not in (None, MissCause.OUTAGE) for each in runs)
+    failures = sum(find_cause(earlier) not in (None, MissCause.OUTAGE) for earlier in runs)
     if cause is not MissCause.OUTAGE and failures >= MAX_FAILED_EXECUTIONS:
         return Need(
             Step.LOST, reason, f"{detail} The event has had {failures} executions that failed.", cause
@@ -206,7 +213,7 @@ def _after_miss(event: EventFacts, runs: Sequence[EventRun]) -> Need:
     is_outage = cause is MissCause.OUTAGE
     wait_s = wait_after_outages_s(len(runs) - failures) if is_outage else wait_after_failures_s(failures)
     # An execution that has acted must be finished, even if it owes nothing: a freeze needs its release.
-    has_acted = any(is_marked(each.definition) and each.has_calls for each in runs)
+    has_acted = any(is_marked(earlier.definition) and earlier.has_calls for earlier in runs)
     life_s = max_start_delay_s(event.topics, is_owed=True) if has_acted else event.life_s
     step = Step.RESUME if run.results else Step.RESTART
     return Need(step, reason, detail, cause, run.started_at + wait_s, event.time + life_s)
@@ -249,6 +256,6 @@ def _objection_to_resume(runs: Sequence[EventRun], cause: MissCause | None) -> s
         return "Aggregators resume only a workflow that returns calls and states `rules: 2`."
     if run.definition.execution_timeout_s and not owes_calls(run.definition):
         return "Another execution would exceed the workflow's own timeout."
-    if sum(bool(each.results) for each in runs) > MAX_AUTOMATIC_RESUMES:
+    if sum(bool(earlier.results) for earlier in runs) > MAX_AUTOMATIC_RESUMES:
         return f"The event has been resumed {MAX_AUTOMATIC_RESUMES} times."
     return ""

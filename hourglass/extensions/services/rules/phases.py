@@ -208,7 +208,9 @@ def judge_retries(facts: ServiceFacts) -> Iterator[ServiceProblem]:
             definition, started = run.version.definition.phases[index], run.state.phase(index).started
             if started is None or started.attempt <= 1 or definition.phase_type is PhaseType.CONTINUOUS:
                 continue
-            if not started.waiting and not _awaits_condition(run, definition):
+            if index in find_permanent_errors(facts.reports, run):
+                yield _permanent_error(UNHEALTHY, run, index)
+            elif not started.waiting and not _awaits_condition(run, definition):
                 detail = (
                     f"Phase {definition.name!r} timed out in execution {run.label}, and is being retried."
                 )
