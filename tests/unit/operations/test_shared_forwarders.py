@@ -38,6 +38,8 @@ LOW, HIGH = "conditional(**LOW, timeout=", "conditional(**HIGH, timeout="
 NEXT, WHEN = "immediate(after=[pause], timeout=", "when(price < 97, timeout=300"
 DECISION, OWED = ', calls_expire="5m"', ', calls_expire="never"'
 BRANCHES, STEPS = 1 << 31 | 0b110, 3 << 30 | 0b110
+STEPS_AROUND_A_WAIT = 3 << 30 | 0b1010
+"""A wait with a `timeout` is a phase of its own, so the second call has the next index."""
 
 
 def write(folder: Path, trigger: str, first: str, second: str, project: str = POLICY + FORWARDER) -> None:
@@ -63,7 +65,7 @@ def subscription_of(folder: Path) -> list:
         (TIMER, LOW + "300" + DECISION, NEXT + "60" + DECISION, STEPS, 300 + 3_600),
         (EVENT, LOW + "300" + OWED, LOW + "300" + DECISION, STEPS, 0),
         (EVENT, WHEN, "otherwise(pause, timeout=300", BRANCHES, 86_400 + 300),
-        (TIMER, WHEN + DECISION, "when(delivered(pause), timeout=60" + OWED, STEPS, 0),
+        (TIMER, WHEN + DECISION, "when(delivered(pause), timeout=60" + OWED, STEPS_AROUND_A_WAIT, 0),
         (TIMER, "immediate(timeout=60", "immediate(timeout=60, on_failure=pause", BRANCHES, 60 + 300),
     ],
 )
