@@ -258,14 +258,15 @@ async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -
         execute = f"hourglass workflow execute {name} --input 0x{payload.hex()}"
         steps = (
             (
-                "Dismiss the event, publish the fix, and wait until all other executions have ended and delivered: "
-                f"hourglass workflow cancel --dismiss {label}"
+                "Publish the fix, and wait until all other executions have ended and delivered. If this one is "
+                f"still running: hourglass workflow cancel {label}"
             ),
             f"As the policy's owner, drop ALL started executions' calls: call `ignoreEarlier()` on {stuck.consumer}.",
             f"Check that it has no other call, and that none was delivered: hourglass why {label}",
+            f"Dismiss the event, and stop unless nothing has acted: hourglass workflow cancel --dismiss {label}",
             "As the policy's owner: hourglass policy allow-starter POLICY CREATOR",
             f"As the creator, only once. Workflows that follow this one run again too: {execute}",
-            "Once the new call is delivered, repeat step 4 with --remove.",
+            "Once the new call is delivered, repeat step 5 with --remove.",
         )
         return {"advice": f"{REVERT_ADVICE} To replace a call that can never succeed:", "steps": steps}
     if pending and cause is Reason.EXECUTION_CANCELLED:

@@ -14,8 +14,10 @@ from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.services.events.facts import Delivery
 from hourglass.extensions.services.rules.events import name_event
 from hourglass.operations.project.call_names import CallNames
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.services.dismissing import (
     OPEN_CALL_ADVICE,
+    UNREAD_ADVICE,
     Dismissal,
     EventName,
     dismiss,
@@ -30,6 +32,10 @@ EVENT = re.compile(r"0x([0-9a-fA-F]{64})(?::([0-9]{1,10}))?")
 CANNOT_STOP = (
     "A dismissal cannot stop a certified result: anyone can deliver it, and aggregators keep trying. Do not repeat its "
     "work by hand."
+)
+SAFE_ADVICE = (
+    "The events can act until the Safe has executed the batch. Run this command again for each of them afterwards, and "
+    "before you serve it by hand."
 )
 
 
@@ -72,15 +78,12 @@ async def dismiss_events(
     labels = CallNames.of_project(payer.chain.chain_id)
     for line in (line for dismissal in plan.dismissals for line in describe_dismissal(dismissal, labels)):
         print_note(sanitize_for_terminal(line))
-    shown = {delivery.key for dismissal in plan.dismissals for delivery in dismissal.can_still_act}
-    if shown:
+    if any(dismissal.can_still_act for dismissal in plan.dismissals):
         print_warning(CANNOT_STOP)
     count = len(plan.dismissals)
     require_consent("Dismiss this event?" if count == 1 else f"Dismiss these {count:,} events?", yes)
     dismissals = await dismiss(payer, plan)
-    has_new_result = any(delivery.key not in shown for each in dismissals for delivery in each.can_still_act)
-    if has_new_result:
-        print_warning(f"A further result was certified before the dismissal. {CANNOT_STOP}")
+    is_confirmed = _report_outcome(plan.dismissals, dismissals)
     rows = [
         {
             "transaction": f"0x{each.event.transaction_hash.hex()}",
@@ -91,8 +94,31 @@ async def dismiss_events(
         for each in dismissals
     ]
     context.print_rows(f"Dismissed events of {plan.workflow}", rows)
-    if plan.spared or has_new_result:
+    if plan.spared or not is_confirmed:
         raise typer.Exit(Exit.FAILED)
+
+
+def _report_outcome(planned: Sequence[Dismissal], dismissals: Sequence[Dismissal]) -> bool:
+    """Say which events can be served by hand. Return False if what the user has agreed to may be out of date."""
+    if is_for_safe():
+        print_warning(SAFE_ADVICE)
+        return True
+    is_confirmed = True
+    for before, after in zip(planned, dismissals, strict=True):
+        subject = name_event(after.event)
+        if after.has_changed_since(before):
+            print_warning(f"{subject} got a further result while the command ran. {CANNOT_STOP}")
+            is_confirmed = False
+        elif after.doubt:
+            print_warning(
+                f"{subject} may have acted. {after.doubt} Do not serve it by hand yet. {UNREAD_ADVICE}"
+            )
+            is_confirmed = False
+        elif after.has_no_effect:
+            print_note(
+                f"{subject} is dismissed. Nothing has acted, and no certified result awaits its delivery."
+            )
+    return is_confirmed
 
 
 def describe_dismissal(dismissal: Dismissal, names: Names) -> Iterator[str]:
@@ -102,8 +128,10 @@ def describe_dismissal(dismissal: Dismissal, names: Names) -> Iterator[str]:
     yield f"{name_event(event)} is {state}. {names.explain(event.detail)}".strip()
     yield from (f"  Has acted: {_describe(each, names)}" for each in dismissal.acted)
     yield from (f"  Can still act: {_describe(each, names)}" for each in dismissal.can_still_act)
-    if not (dismissal.acted or dismissal.can_still_act):
-        yield "  Nothing has acted, and no certified result awaits its delivery."
+    yield from (f"  Served by another result: {_describe(each, names)}" for each in dismissal.void)
+    yield from (f"  May have acted: the stream {name!r}" for name in dismissal.streams)
+    if dismissal.has_no_effect:
+        yield "  No action was found so far. The command checks again after the dismissal."
     yield from (f"  Execution 0x{each.hex()} will be cancelled." for each in dismissal.running)
 
 

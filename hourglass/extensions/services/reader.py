@@ -1,7 +1,7 @@
 """Collects the facts about a service from the chains, the aggregators and the bus."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import product
@@ -76,8 +76,13 @@ class ServiceReader:
     def __post_init__(self) -> None:
         self._accounts = AccountReader(self.sources)
 
-    async def read_events(self, creator: Address, name: str) -> AccountReading | None:
-        """Return only the account of events, or None if the service has no event schedule. Raises ChainError."""
+    async def read_events(
+        self, creator: Address, name: str, urgent: Collection[bytes] = ()
+    ) -> AccountReading | None:
+        """Return only the account of events, or None if the service has no event schedule. Raises ChainError.
+
+        The events of the `urgent` transactions are read first.
+        """
         facts, chain = ServiceFacts(name=name, creator=creator), self.sources.chain
         with one_reading():
             latest = await chain.latest_workflow(creator, name)
@@ -89,7 +94,9 @@ class ServiceReader:
             )
             survey.created_at = await read_creation_time(chain, latest)
             window = survey.window = await survey.open_window(chain, MIN_DAYS)
-            return await survey.read_account(window, latest, schedules, MIN_DAYS)
+            reading = await survey.read_account(window, latest, schedules, MIN_DAYS, urgent)
+            # An endpoint that lags hides the latest deliveries.
+            return reading._replace(blind_spots=(*reading.blind_spots, *survey.facts.unread))
 
     async def read_health(self, creator: Address, service: DeclaredService) -> ServiceHealth:
         """Return the verdict on a service. A failed read is a problem in the verdict, not an exception."""
@@ -235,12 +242,17 @@ class _Survey:
                 self.facts = replace(self.facts, presence=presence)
 
     async def read_account(
-        self, window: Window, latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview], days: int
+        self,
+        window: Window,
+        latest: RegisteredWorkflow,
+        schedules: Sequence[ScheduleOverview],
+        days: int,
+        urgent: Collection[bytes] = (),
     ) -> AccountReading:
         async def open_destination(chain_id: ChainId) -> Window:
             return await self.open_window(self.sources.destinations[chain_id].chain, days)
 
-        return await self.accounts.read(window, open_destination, latest, schedules)
+        return await self.accounts.read(window, open_destination, latest, schedules, urgent)
 
     async def _add_account(
         self, window: Window, latest: RegisteredWorkflow, current: Sequence[ScheduleOverview], days: int

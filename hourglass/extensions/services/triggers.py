@@ -11,8 +11,8 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.status import PossibleStart
+from hourglass.extensions.services.events.executions import read_event
 from hourglass.extensions.services.events.facts import EventHistory
-from hourglass.extensions.services.events.needs import read_occurrence
 from hourglass.extensions.services.facts import Run, Trigger, find_permanent_errors
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.records.progress import Progress
@@ -97,7 +97,9 @@ async def read_trigger(
     if schedule.is_for_events:
         if waiting is None:
             return trigger
-        occurrence = await read_occurrence(window, waiting)
+        occurrence = Occurrence(
+            waiting.schedule.address, waiting.log.block, await read_event(window, waiting)
+        )
         due = PossibleStart(await window.time_of(occurrence.at), occurrence.at)
     elif (at := schedule.due_at or schedule.next_at) is not None and at <= now:
         occurrence, due = Occurrence(schedule.schedule, at), PossibleStart(at)

@@ -19,7 +19,11 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
 )
 from hourglass.extensions.services.rules.effects import find_last_effect, judge_calls, judge_receiver
-from hourglass.extensions.services.rules.events import judge_account, note_harmless_failure
+from hourglass.extensions.services.rules.events import (
+    judge_account,
+    note_failures_by_hand,
+    note_harmless_failure,
+)
 from hourglass.extensions.services.rules.outlook import (
     NOTE,
     judge_coverage,
@@ -65,6 +69,7 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
             *judge_shared_budget(facts),
             *judge_coverage(facts),
             *note_harmless_failure(facts),
+            *note_failures_by_hand(facts),
             *judge_release(facts),
         )
     )

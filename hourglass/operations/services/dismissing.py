@@ -1,7 +1,7 @@
 """Gives events up, so that no aggregator starts them again and they no longer count as lost."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from hourglass.chain.executions.dismissals import dismissal_address
@@ -26,6 +26,10 @@ OPEN_CALL_ADVICE = (
     "Remove what holds the call up, and let it act. To drop it instead, follow the manual's page "
     "developers/schedules#replace-a-call-that-can-never-succeed. Do not repeat it by hand."
 )
+UNREAD_ADVICE = (
+    "Check that the network file has a working endpoint for each of the service's chains, and run the command again, "
+    "which continues the reading."
+)
 STATUS_ADVICE = "`hourglass status` lists the events that are lost or in progress."
 
 
@@ -42,6 +46,8 @@ class Dismissal:
 
     event: ServiceEvent
     history: EventHistory
+    doubt: str = "The dismissal has not been mined."
+    """Why these facts may not be the last, or "" if they follow from a complete reading after the dismissal."""
 
     @property
     def running(self) -> list[ExecutionId]:
@@ -56,7 +62,39 @@ class Dismissal:
     @property
     def can_still_act(self) -> list[Delivery]:
         """The certified results that await their delivery, which no dismissal prevents."""
-        return [delivery for delivery in self.history.deliveries if delivery.state is DeliveryState.PENDING]
+        return [delivery for delivery in self.history.deliveries if delivery.can_act]
+
+    @property
+    def void(self) -> list[Delivery]:
+        """The results whose need another event's result has served."""
+        return [delivery for delivery in self.history.deliveries if delivery.state is DeliveryState.VOID]
+
+    @property
+    def streams(self) -> list[str]:
+        """The names of the streams that have started. The account does not follow their ticks."""
+        return sorted(
+            {
+                execution.name_of(index)
+                for execution in self.history.executions
+                for index, phase in execution.state.phases.items()
+                if phase.started and execution.version.definition.phases[index].is_stream
+            }
+        )
+
+    @property
+    def has_no_effect(self) -> bool:
+        """True if the reading shows no result that has served the event, or can."""
+        return not (self.acted or self.can_still_act or self.void or self.streams)
+
+    def has_changed_since(self, planned: "Dismissal") -> bool:
+        """Return True if something has acted, or can, that the plan did not show as such."""
+        known = {delivery.key for delivery in planned.history.deliveries}
+        shown = {delivery.key for delivery in (*planned.acted, *planned.can_still_act)}
+        return (
+            any(delivery.key not in known for delivery in self.history.deliveries)
+            or any(delivery.key not in shown for delivery in (*self.acted, *self.can_still_act))
+            or self.streams != planned.streams
+        )
 
     @property
     def objection(self) -> str:
@@ -108,7 +146,7 @@ async def plan_for_events(
     payer: Payer, workflow: str, names: Sequence[EventName], lost: bool = False
 ) -> DismissalPlan:
     """Plan the dismissal of these events, and with `lost` of all lost ones. Raises ConfigError or ChainError."""
-    reading = await _read_account(payer, workflow)
+    reading = await _read_account(payer, workflow, {name.transaction for name in names})
     dismissals = _list_dismissals(reading)
     chosen = [_find(dismissals, name, reading) for name in names]
     all_lost = [
@@ -121,13 +159,13 @@ async def plan_for_events(
     return DismissalPlan(
         workflow,
         list({dismissal.history.log: dismissal for dismissal in chosen}.values()),
-        reading.gaps,
+        tuple(dict.fromkeys((*reading.gaps, *reading.blind_spots))),
         spared,
     )
 
 
 async def dismiss(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
-    """Record the dismissals and cancel the running executions. Return the events as they then are.
+    """Record the dismissals and cancel the running executions. Return the events as they then are, in order.
 
     Raises ConfigError or ChainError.
     """
@@ -160,14 +198,29 @@ async def _cancel_running(payer: Payer, dismissals: Sequence[Dismissal]) -> None
 
 async def _read_again(payer: Payer, plan: DismissalPlan) -> list[Dismissal]:
     """Return the planned events as they are now."""
-    current = _list_dismissals(await _read_account(payer, plan.workflow))
-    return [current.get(dismissal.history.log, dismissal) for dismissal in plan.dismissals]
+    urgent = {dismissal.history.log.transaction for dismissal in plan.dismissals}
+    reading = await _read_account(payer, plan.workflow, urgent)
+    current = _list_dismissals(reading)
+    return [_confirm(planned, current.get(planned.history.log), reading) for planned in plan.dismissals]
 
 
-async def _read_account(payer: Payer, workflow: str) -> AccountReading:
+def _confirm(planned: Dismissal, current: Dismissal | None, reading: AccountReading) -> Dismissal:
+    """Return an event as a reading after its dismissal shows it, with any reason to doubt that reading."""
+    if current is None:
+        return replace(planned, doubt=" ".join(("It is no longer in the account.", *reading.gaps)))
+    if current.history.is_unread:
+        return replace(current, doubt=" ".join(("It could not be read in full.", *reading.gaps)))
+    if not current.history.is_dismissed or current.running:
+        return replace(
+            current, doubt="The endpoint does not show it as dismissed, with all executions ended."
+        )
+    return replace(current, doubt=" ".join(reading.blind_spots))
+
+
+async def _read_account(payer: Payer, workflow: str, urgent: Collection[bytes]) -> AccountReading:
     async with open_service_reader(payer.chain, payer.network) as reader:
         reading = await payer.progress.during(
-            "Reading the events", reader.read_events(payer.address, workflow)
+            "Reading the events", reader.read_events(payer.address, workflow, urgent)
         )
     if reading is None:
         raise unknown_name_error(
@@ -206,12 +259,9 @@ def _find(dismissals: dict[TriggerLog, Dismissal], name: EventName, reading: Acc
         state = "has acted" if outcome is EventOutcome.ACTED else "needed no action"
         raise invalid_config_error(f"{subject} has an event that {state}, so there is nothing to dismiss.")
     if objection := matches[0].objection:
-        error = invalid_config_error(objection)
-        error.advice = (
-            "Run the command again, which continues the reading."
-            if matches[0].history.is_unread
-            else OPEN_CALL_ADVICE
-        )
+        is_unread = matches[0].history.is_unread
+        error = invalid_config_error(" ".join((objection, *(reading.gaps if is_unread else ()))))
+        error.advice = UNREAD_ADVICE if is_unread else OPEN_CALL_ADVICE
         raise error
     return matches[0]
 

@@ -3,43 +3,36 @@
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence, Set
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.view_batches import MAX_VIEWS, ViewCall
-from hourglass.chain.executions.results import last_final_block
 from hourglass.chain.port import ChainLog
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
-from hourglass.extensions.delivery.contracts.port import DeliveryArguments, RefusalOutcome
-from hourglass.extensions.schedules.contracts.status import format_time
-from hourglass.extensions.services.consumers import describe_refusal, is_superseded, simulate_delivery
+from hourglass.extensions.services.events.connections import Connection, ConnectionReader
+from hourglass.extensions.services.events.examination import Examiner, Fate
 from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventExecution
 from hourglass.extensions.services.events.memory import AccountMemory
 from hourglass.extensions.services.events.searches import follow_executions
 from hourglass.extensions.services.facts import Obstacle
-from hourglass.extensions.services.rules.common import GRACE_S, PUBLISH_ADVICE
+from hourglass.extensions.services.rules.common import GRACE_S
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH
-from hourglass.workflow.definition import FINALITY_S, Consumer, RegisteredWorkflow
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES
-from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     Address,
     BlockNumber,
     ChainId,
     PhaseIndex,
-    WorkflowId,
 )
 from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.actions import decode_calls, holds_calls, is_owed, split_terms
 
 MAX_EXAMINED = 25
 """The most undelivered results that one reading examines one by one. The others take turns."""
-UNTRUSTED_STARTER_ERRORS = "InitiatorNotTrusted", "StartedByStranger"
-"""The refusals that end once the schedule is trusted, after which anyone can deliver the result."""
 MAX_BATCH_BYTES = 24_000
 """The calldata of one batch of views, whose creation code must stay below 49,152 bytes (EIP-3860)."""
 
@@ -51,6 +44,15 @@ class _Finding(NamedTuple):
     obstacle: Obstacle | None
     examined_at: int
     found_at: int
+
+    def to_json(self) -> list[Any]:
+        obstacle = self.obstacle and (self.obstacle.reason.name, self.obstacle.detail)
+        return [self.state.name, obstacle, self.examined_at, self.found_at]
+
+    @classmethod
+    def from_json(cls, stored: Sequence[Any]) -> "_Finding":
+        state, obstacle, *blocks = stored
+        return cls(DeliveryState[state], obstacle and Obstacle(Reason[obstacle[0]], obstacle[1]), *blocks)
 
 
 class _Receipt(NamedTuple):
@@ -66,6 +68,7 @@ class DeliveryReader:
     sources: ServiceSources
     window: Window
     memory: AccountMemory
+    connections: ConnectionReader
     open_window: Callable[[ChainId], Awaitable[Window]]
     """Returns a destination chain's window."""
     unread: set[bytes] = field(default_factory=set)
@@ -74,21 +77,11 @@ class DeliveryReader:
     """The executions with a delivery that a reorg could still undo."""
     failures: list[str] = field(default_factory=list)
     """A sentence for each destination chain that could not be read."""
-    _consumers: dict[tuple[WorkflowId, PhaseIndex], dict[ChainId, Consumer]] = field(default_factory=dict)
     _windows: dict[ChainId, Window] = field(default_factory=dict)
+    _examiner: Examiner = field(init=False)
 
-    async def consumers_of(self, version: RegisteredWorkflow, index: PhaseIndex) -> dict[ChainId, Consumer]:
-        """Return a phase's current consumer on each chain."""
-        if (place := (version.workflow_id, index)) not in self._consumers:
-            sources, found = self.sources, dict[ChainId, Consumer | None]()
-            if sources.deliveries is not None:
-                found[sources.chain.chain_id] = await sources.deliveries.get_consumer(*place)
-            if sources.reports is not None:
-                found |= {
-                    each: await sources.reports.get_consumer(*place, each) for each in sources.destinations
-                }
-            self._consumers[place] = {chain_id: each for chain_id, each in found.items() if each is not None}
-        return self._consumers[place]
+    def __post_init__(self) -> None:
+        self._examiner = Examiner(self.sources, self.window, self.memory, self.window_of)
 
     async def window_of(self, chain_id: ChainId) -> Window:
         """Return a chain's window."""
@@ -100,12 +93,9 @@ class DeliveryReader:
         """Return a delivery for each result and consumer. It is pending unless a log shows it."""
         by_chain, found = defaultdict[ChainId, list[Delivery]](list), list[Delivery]()
         for execution in executions:
-            for index, result in execution.payloads.items():
-                for chain_id, consumer in (await self._destinations_of(execution, index, result)).items():
-                    is_on_source = chain_id == self.window.chain.chain_id
-                    by_chain[chain_id].append(
-                        Delivery(execution, index, chain_id, consumer, is_on_source=is_on_source)
-                    )
+            for index in execution.payloads:
+                for delivery in await self._list_deliveries(execution, index):
+                    by_chain[delivery.chain_id].append(delivery)
         for chain_id, wanted in by_chain.items():
             try:
                 found += await self._add_receipts(chain_id, wanted)
@@ -121,24 +111,41 @@ class DeliveryReader:
         self.failures.append(f"The deliveries on chain {chain_id} could not be read. {error}")
         self.unread.update(each.execution.start.execution for each in deliveries)
 
-    async def _destinations_of(
-        self, execution: EventExecution, index: PhaseIndex, result: bytes
-    ) -> dict[ChainId, Address | None]:
-        consumers = await self.consumers_of(execution.version, index)
-        accounts = dict[ChainId, Address | None]({key: each.account for key, each in consumers.items()})
-        if split_terms(result)[0] is None:
-            return accounts
-        # Calls with terms are meant for one chain's forwarder, even if that has since been disconnected.
-        chain_id = ChainId(decode_calls(result)[0].chain_id or self.window.chain.chain_id)
-        return {chain_id: accounts.get(chain_id)} if chain_id in accounts or not accounts else accounts
+    async def _list_deliveries(self, execution: EventExecution, index: PhaseIndex) -> list[Delivery]:
+        source, result = self.window.chain.chain_id, execution.run.results[index]
+        connections = await self.connections.find(execution, index)
+
+        def to_chain(chain_id: ChainId, connection: Connection | None) -> Delivery:
+            original, latest, present = connection or (None, None, None)
+            return Delivery(
+                execution,
+                index,
+                chain_id,
+                latest,
+                original,
+                is_connected=present is not None,
+                is_expected=original is not None,
+                confirmations=present.confirmations if present and chain_id != source else 0,
+                is_on_source=chain_id == source,
+            )
+
+        if holds_calls(result):
+            chain_id = ChainId(decode_calls(result)[0].chain_id or source)
+            # Calls with terms are meant for one chain's forwarder, even if none was connected.
+            is_named = split_terms(result)[0] is not None or chain_id not in (
+                source,
+                *self.sources.destinations,
+            )
+            if is_named and (chain_id in connections or not connections):
+                return [replace(to_chain(chain_id, connections.get(chain_id)), is_expected=True)]
+        return [to_chain(chain_id, connection) for chain_id, connection in connections.items()]
 
     async def _add_receipts(self, chain_id: ChainId, wanted: Sequence[Delivery]) -> list[Delivery]:
-        sources, is_source = self.sources, chain_id == self.window.chain.chain_id
-        if is_source and sources.deliveries is not None:
-            contract = sources.deliveries.address
-        elif chain_id in sources.destinations:
-            contract = sources.destinations[chain_id].deliveries
-        else:
+        is_source = chain_id == self.window.chain.chain_id
+        if (contract := self._examiner.find_contract(chain_id)) is None:
+            self.failures.append(
+                f"The deliveries on chain {chain_id} are unknown, because the network file lacks it."
+            )
             self.unread.update(each.execution.start.execution for each in wanted)
             return list(wanted)
         window, phases = await self.window_of(chain_id), defaultdict[bytes, set[PhaseIndex]](set)
@@ -175,50 +182,62 @@ class DeliveryReader:
             )
         return found
 
-    async def examine(self, pending: Sequence[Delivery], dismissed: Set[str]) -> list[Delivery]:
+    async def examine(
+        self, pending: Sequence[Delivery], dismissed: Set[str], urgent: Set[str]
+    ) -> list[Delivery]:
         """Return these undelivered results, each with its state and its obstacle.
 
-        `dismissed` has the keys of those for which it no longer matters why they were lost, or whether they are void.
+        `dismissed` has the keys of those whose events are dismissed, and `urgent` of those that are examined first.
         """
         known = [each for each in pending if each.execution.start.execution not in self.unread]
         voids = await self._ask_forwarders(known)
         turns = []
         for each in known:
             if voids.get(each.key):
-                self._record(each, DeliveryState.VOID, None)
-            elif voids.get(each.key) is False and (expiry := await self._find_expiry(each)):
-                self._record(each, DeliveryState.LOST, expiry)
-            elif each.key in dismissed and self.memory.recall(self.window, f"lost {each.key}"):
-                self._record(each, DeliveryState.LOST, None)
-            elif not holds_calls(each.result) and self.memory.recall(self.window, each.key):
-                self.memory.put(_Finding(DeliveryState.VOID, None, 0, 0), _Finding, each.key)
-            elif (finding := self._finding_of(each)) is None or not self._is_final(finding):
-                turns.append((finding.examined_at if finding else -1, not holds_calls(each.result), each))
-        for *_, each in sorted(turns, key=lambda turn: turn[:2])[:MAX_EXAMINED]:
+                self._record(each, Fate(DeliveryState.VOID))
+            elif voids.get(each.key) is False and (expiry := await self._examiner.find_expiry(each)):
+                self._record(each, Fate(DeliveryState.LOST, expiry))
+            elif self._needs_turn(each, each.key in dismissed and each.key not in urgent):
+                finding = self._finding_of(each)
+                rank = each.key not in urgent, finding.examined_at if finding else -1, not each.is_open_call
+                turns.append((rank, each))
+        for _, each in sorted(turns, key=lambda turn: turn[0])[:MAX_EXAMINED]:
             try:
-                self._record(each, *await self._examine(each))
+                finding = self._record(each, await self._examiner.examine(each))
             except ChainError as error:
                 self._note_failure(each.chain_id, [each], error)
-        return list(map(self._apply_finding, pending))
+            else:
+                # On disk, it lets the runs of a command take turns as the readings of one process do.
+                self.memory.remember(self.window, f"finding for {each.key}", finding.to_json())
+        return [self._apply_finding(each, each.key in dismissed) for each in pending]
+
+    def _needs_turn(self, delivery: Delivery, is_dismissed: bool) -> bool:
+        finding = self._finding_of(delivery)
+        if is_dismissed and (not delivery.is_open_call or (finding and finding.state is DeliveryState.LOST)):
+            return False
+        return finding is None or not self._is_final(finding)
 
     def _finding_of(self, delivery: Delivery) -> _Finding | None:
         finding: _Finding | None = self.memory.get(_Finding, delivery.key)
+        if finding is None and (stored := self.memory.recall(self.window, f"finding for {delivery.key}")):
+            return self.memory.put(_Finding.from_json(stored), _Finding, delivery.key)
         return finding
 
     def _is_final(self, finding: _Finding) -> bool:
         is_done = finding.state in (DeliveryState.VOID, DeliveryState.DELIVERED)
-        return is_done and (not finding.found_at or finding.examined_at > finding.found_at + REORG_DEPTH)
+        return is_done and finding.examined_at > finding.found_at + REORG_DEPTH
 
-    def _record(self, delivery: Delivery, state: DeliveryState, obstacle: Obstacle | None) -> None:
+    def _record(self, delivery: Delivery, fate: Fate) -> _Finding:
         earlier, head = self._finding_of(delivery), self.window.head.number
-        found_at = earlier.found_at if earlier and earlier.state is state else head
-        self.memory.put(_Finding(state, obstacle, head, found_at), _Finding, delivery.key)
+        found_at = earlier.found_at if earlier and earlier.state is fate.state else head
+        return self.memory.put(_Finding(*fate, head, found_at), _Finding, delivery.key)
 
-    def _apply_finding(self, delivery: Delivery) -> Delivery:
+    def _apply_finding(self, delivery: Delivery, is_dismissed: bool) -> Delivery:
         execution = delivery.execution.start.execution
         if (finding := self._finding_of(delivery)) is None:
             # The results of a burst that is being delivered need no examination yet.
-            if self.window.head.timestamp > delivery.execution.earliest_start(delivery.phase) + GRACE_S:
+            is_late = self.window.head.timestamp > delivery.execution.earliest_start(delivery.phase) + GRACE_S
+            if is_late and (delivery.is_open_call or not is_dismissed):
                 self.unread.add(execution)
             return delivery
         if not self._is_final(finding):
@@ -230,104 +249,22 @@ class DeliveryReader:
         by_chain, answers = defaultdict[ChainId, list[tuple[Delivery, ViewCall]]](list), dict[str, bool]()
         for each in pending:
             if each.consumer and holds_calls(each.result) and not is_owed(each.result):
-                arguments = each.result, await self._read_start(each), each.phase
+                arguments = each.result, await self._examiner.read_start(each), each.phase
                 data = load_contract(RESULT_FORWARDER).encode_call("isVoidInPhase", *arguments)
-                by_chain[each.chain_id].append((each, (each.consumer, data)))
+                for forwarder in dict.fromkeys((each.consumer, each.original or each.consumer)):
+                    by_chain[each.chain_id].append((each, (forwarder, data)))
         for chain_id, asked in by_chain.items():
             try:
                 for batch in _split(asked):
                     words = await (await self.window_of(chain_id)).chain.call_views(
                         [call for _, call in batch]
                     )
-                    pairs = zip(batch, words, strict=True)
-                    answers |= {each.key: any(word) for (each, _), word in pairs if word is not None}
+                    for (each, _), word in zip(batch, words, strict=True):
+                        if word is not None:
+                            answers[each.key] = answers.get(each.key) or any(word)
             except ChainError as error:
                 self._note_failure(chain_id, [each for each, _ in asked], error)
         return answers
-
-    async def _read_start(self, delivery: Delivery) -> int:
-        """Return the time at which the phase's last attempt started."""
-        if not delivery.execution.version.definition.execution_timeout_s:
-            return delivery.execution.earliest_start(delivery.phase)
-        return await self.window.time_of(_block_of(delivery, PhaseStarted))
-
-    async def _find_expiry(self, delivery: Delivery) -> Obstacle | None:
-        """Return an obstacle if the result is calls whose own lifetime has ended."""
-        if (terms := split_terms(delivery.result)[0]) is None or terms.is_owed:
-            return None
-        expires_at = (terms.read_at or await self._read_start(delivery)) + terms.lifetime_s
-        if (await self.window_of(delivery.chain_id)).head.timestamp <= expires_at:
-            return None
-        return Obstacle(Reason.CALL_EXPIRED, f"Its calls expired at {format_time(expires_at)}.")
-
-    async def _examine(self, delivery: Delivery) -> tuple[DeliveryState, Obstacle | None]:
-        if delivery.consumer is None:
-            if expiry := await self._find_expiry(delivery):
-                return DeliveryState.LOST, expiry
-            detail = f"Version {delivery.execution.version.version} has no consumer for that phase. {PUBLISH_ADVICE}"
-            return DeliveryState.PENDING, Obstacle(Reason.SERVICE_STOPPED, detail)
-        if delivery.is_on_source:
-            outcome = await self._simulate(delivery)
-        else:
-            outcome = await self._check_age(delivery, delivery.consumer)
-        return outcome or (DeliveryState.PENDING, await self._find_delay(delivery))
-
-    async def _simulate(self, delivery: Delivery) -> tuple[DeliveryState, Obstacle | None] | None:
-        assert self.sources.deliveries is not None
-        execution, version = delivery.execution.start.execution, delivery.execution.version
-        if (number := self.memory.get("number", execution)) is None:
-            number = self.memory.put(
-                await self.sources.deliveries.get_execution_number(execution), "number", execution
-            )
-        arguments = DeliveryArguments(execution, delivery.phase, number, delivery.result, version.workflow_id)
-        if (refusal := await simulate_delivery(self.sources, arguments, version.creator)) is None:
-            return None
-        if refusal.outcome is RefusalOutcome.DELIVERED:
-            return DeliveryState.DELIVERED, None
-        if is_superseded(refusal, delivery.result):
-            if _block_of(delivery, PhaseCompleted) < self.window.head.number - REORG_DEPTH:
-                self.memory.remember(self.window, delivery.key, True)
-            return DeliveryState.VOID, None
-        obstacle = describe_refusal(refusal, delivery.result)
-        is_final = refusal.outcome in (RefusalOutcome.HOPELESS, RefusalOutcome.DECLINED)
-        if not is_final or refusal.error.startswith(UNTRUSTED_STARTER_ERRORS):
-            return DeliveryState.PENDING, obstacle
-        self.memory.remember(self.window, f"lost {delivery.key}", True)
-        return DeliveryState.LOST, obstacle
-
-    async def _check_age(
-        self, delivery: Delivery, consumer: Address
-    ) -> tuple[DeliveryState, Obstacle] | None:
-        """Apply the limits of age on a destination chain, where a delivery cannot be simulated without signatures."""
-        if expiry := await self._find_expiry(delivery):
-            return DeliveryState.LOST, expiry
-        window = await self.window_of(delivery.chain_id)
-        max_age_s = await window.view(RESULT_FORWARDER, consumer, "maxResultAge")
-        if not max_age_s or window.head.timestamp <= await self._read_start(delivery) + max_age_s:
-            return None
-        reason = Reason.CALL_EXPIRED if holds_calls(delivery.result) else Reason.CONSUMER_FAILED
-        return DeliveryState.LOST, Obstacle(
-            reason, f"It is older than the {max_age_s:,} s that the consumer accepts."
-        )
-
-    async def _find_delay(self, delivery: Delivery) -> Obstacle | None:
-        block, head = _block_of(delivery, PhaseCompleted), self.window.head
-        consumers = await self.consumers_of(delivery.execution.version, delivery.phase)
-        confirmations = 0 if delivery.is_on_source else consumers[delivery.chain_id].confirmations
-        completed_at = await self.window.time_of(block)
-        if head.timestamp <= completed_at + GRACE_S + FINALITY_S * bool(confirmations):
-            return None
-        if confirmations and block > await last_final_block(self.window.chain, confirmations, head.number):
-            return None
-        return Obstacle(Reason.DELIVERY_OVERDUE, f"It has been due since {format_time(completed_at)}.")
-
-
-def _block_of(delivery: Delivery, kind: type[PhaseStarted | PhaseCompleted]) -> BlockNumber:
-    return max(
-        logged.block
-        for logged in delivery.execution.events
-        if isinstance(logged.event, kind) and logged.event.phase_index == delivery.phase
-    )
 
 
 def _decode_receipt(log: ChainLog) -> _Receipt:

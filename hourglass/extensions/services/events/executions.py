@@ -8,8 +8,15 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import decode_machine_log
 from hourglass.chain.executions.miss_causes import read_miss_causes
 from hourglass.chain.port import ChainLog
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.extensions.services.events.facts import EventExecution, EventStart, TriggerLog, digest_log
+from hourglass.extensions.services.events.facts import (
+    EventExecution,
+    EventHistory,
+    EventStart,
+    TriggerLog,
+    digest_log,
+)
 from hourglass.extensions.services.events.matching import EventGroup, Starter
 from hourglass.extensions.services.events.memory import AccountMemory
 from hourglass.extensions.services.events.searches import follow_executions
@@ -27,7 +34,8 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.state import IllegalTransitionError, PhaseStatus, apply_event
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, TxHash, WorkflowId
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, PhaseIndex, TxHash, WorkflowId
+from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, StartingEvent, is_phase_result_log
 
 
 @dataclass(slots=True)
@@ -72,6 +80,11 @@ class ExecutionReader:
             await throttle.pause()
         return executions
 
+    async def list_versions(self, starts: Iterable[EventStart]) -> list[RegisteredWorkflow]:
+        """Return the service's versions that these starts run."""
+        by_version = {start.workflow_id: start for start in starts}
+        return [version for start in by_version.values() if (version := await self._version_of(start))]
+
     async def _version_of(self, start: EventStart) -> RegisteredWorkflow | None:
         """Return a start's version, or None if the creator has run the event with another workflow."""
         if start.workflow_id not in self._versions:
@@ -90,16 +103,19 @@ class ExecutionReader:
         starter = self.starters.get(start.execution)
         if starter is None or starter.is_paid or starter.account == self.latest.creator:
             return True
+        return starter.account in await self._list_aggregators()
+
+    async def _list_aggregators(self) -> tuple[Address, ...]:
         if self._aggregators is None:
             self._aggregators = await self.window.chain.aggregators()
-        return starter.account in self._aggregators
+        return self._aggregators
 
     async def find_indices(
         self, group: EventGroup, executions: Mapping[ExecutionId, EventExecution]
     ) -> Sequence[int | None]:
         """Return each log's position in its transaction, or None if no execution needs it. Raises LookupsSpentError.
 
-        An aggregator or a quorum has checked most claims, which saves the receipt.
+        An aggregator or a quorum has checked most claims, which saves the receipt. Nobody has checked the creator's.
         """
         claims = [
             (executions[start.execution], index)
@@ -110,7 +126,11 @@ class ExecutionReader:
             index
             for execution, index in claims
             if execution.run.results
-            or (execution.is_sponsored and execution.start.block >= group.logs[0].log.block)
+            or (
+                execution.is_sponsored
+                and not (execution.is_manual or execution.is_by_owner)
+                and execution.start.block >= group.logs[0].log.block
+            )
         }
         if len(checked) == len(group.logs):
             return sorted(checked)
@@ -138,7 +158,9 @@ class ExecutionReader:
             causes = await read_miss_causes(self.window.chain, execution.version.definition, execution.events)
             return [(index, cause.name) for index, cause in causes.items()]
 
-        subject = f"causes of {execution.label} until {execution.events[-1].tx_hash.hex()}"
+        # Whose statement counts can depend on the list, and the account must agree with the aggregators.
+        listed = keccak(b"".join(sorted(await self._list_aggregators()))).hex()
+        subject = f"causes of {execution.label} until {execution.events[-1].tx_hash.hex()} for {listed}"
         causes = await self.memory.look_up(self.window, subject, read)
         return replace(execution, causes={PhaseIndex(index): MissCause[name] for index, name in causes})
 
@@ -151,6 +173,16 @@ async def read_receipt(window: Window, log: TriggerLog) -> tuple[ChainLog, ...]:
         detail = f"The endpoint's receipt of transaction 0x{log.transaction.hex()} lacks one of its logs."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)
     return logs
+
+
+async def read_event(window: Window, history: EventHistory) -> StartingEvent:
+    """Return an event in the form in which its schedule starts it. Raises ChainError."""
+    logs, schedule = await read_receipt(window, history.log), history.schedule
+    index = [each.log_index for each in logs].index(history.log.log_index)
+    log, topics = logs[index], logs[index].topics
+    if is_phase_result_log(schedule.topics):
+        topics += tuple(each or bytes(WORD_BYTES) for each in schedule.topics[LOGGED_TOPIC_COUNT:])
+    return StartingEvent(log.emitter, history.log.transaction, index, topics, log.data)
 
 
 def has_miss(execution: EventExecution) -> bool:

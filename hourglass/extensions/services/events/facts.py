@@ -9,7 +9,7 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.port import EventSchedule
 from hourglass.extensions.services.facts import Obstacle
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.recovery import EventRun, Need
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
@@ -85,7 +85,7 @@ class EventExecution:
     """True if the schedule's owner made it start, as with `workflow retry`."""
     causes: Mapping[PhaseIndex, MissCause] = field(default_factory=dict)
     consumers: frozenset[PhaseIndex] = frozenset()
-    """The version's phases that have a consumer on any chain. They are read only if they matter."""
+    """The version's phases that had a consumer on any chain while it ran. They are read only if they matter."""
 
     @property
     def is_manual(self) -> bool:
@@ -139,6 +139,14 @@ class EventExecution:
         assert started is not None
         return started.deadline - self.version.definition.phases[index].timeout_s
 
+    def last_log(self, kind: type[PhaseStarted | PhaseCompleted], index: PhaseIndex) -> LoggedEvent:
+        """Return the log of a phase's result, or of its last attempt's start."""
+        return next(
+            logged
+            for logged in reversed(self.events)
+            if isinstance(logged.event, kind) and logged.event.phase_index == index
+        )
+
     def name_of(self, index: PhaseIndex) -> str:
         """Return a phase's name."""
         return self.version.definition.phases[index].name
@@ -150,6 +158,7 @@ class DeliveryState(Enum):
     DELIVERED = "the consumer has accepted it"
     VOID = "another result has served its need"
     PENDING = "it can still be delivered"
+    STRANDED = "it can be delivered once its consumer is connected, or its schedule is trusted"
     LOST = "the consumer will never accept it"
 
 
@@ -161,7 +170,13 @@ class Delivery:
     phase: PhaseIndex
     chain_id: ChainId
     consumer: Address | None
-    """None if calls have no consumer, as after its removal."""
+    """The present consumer, or else the last. None for calls that have had none."""
+    original: Address | None = None
+    """The consumer for which the execution produced the result."""
+    is_connected: bool = True
+    is_expected: bool = True
+    """False if the phase had no consumer on that chain then. The result can act there, but need not."""
+    confirmations: int | None = 0
     state: DeliveryState = DeliveryState.PENDING
     block: BlockNumber | None = None
     """The block of the delivery on the consumer's chain, if a log shows it."""
@@ -179,9 +194,14 @@ class Delivery:
         return self.execution.name_of(self.phase)
 
     @property
+    def can_act(self) -> bool:
+        """True if the result has not been delivered, and nothing shows that it never will be."""
+        return self.state in (DeliveryState.PENDING, DeliveryState.STRANDED)
+
+    @property
     def is_open_call(self) -> bool:
         """True if the result is calls that can still act. Anyone can deliver them, so no dismissal stops them."""
-        return self.state is DeliveryState.PENDING and holds_calls(self.result)
+        return self.can_act and holds_calls(self.result)
 
     @property
     def key(self) -> str:
@@ -215,11 +235,17 @@ class EventHistory:
     """The phases that were skipped at their deadlines while a delivery that they awaited was outstanding."""
     is_watched: bool = True
     is_retryable: bool = True
-    """False if it is too old for a retry."""
-    is_dismissed: bool = False
+    """False if it is too old for a retry, or its schedule allows none."""
+    dismissed_at: tuple[int, int] | None = None
+    """The block and the log index of its dismissal."""
     is_alone: bool = True
     """False if its transaction has further events of the service."""
     is_unread: bool = False
     """True if the reading's limits left some of this unread."""
     payload: bytes | None = None
     """The payload with which the creator can serve it by hand, if that is possible and has been read."""
+
+    @property
+    def is_dismissed(self) -> bool:
+        """True if the creator has dismissed the event."""
+        return self.dismissed_at is not None

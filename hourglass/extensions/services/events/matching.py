@@ -34,6 +34,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.starting_event import (
     LOGGED_TOPIC_COUNT,
+    MAX_OWED_AGE_S,
     PHASE_COMPLETED_TOPIC,
     decode_event_payload,
     is_phase_result_log,
@@ -81,7 +82,8 @@ class Matches:
 
     groups: Sequence[EventGroup]
     starters: Mapping[bytes, Starter]
-    dismissals: frozenset[Address]
+    dismissals: Mapping[Address, tuple[int, int]]
+    """The block and the log index of each dismissal."""
     cut_at: int | None
     """The block before which events may be missing, or None if none is."""
 
@@ -129,7 +131,7 @@ class EventMatcher:
         return Matches(
             group_events(sorted(logs.values(), key=lambda each: each.log[:2]), starts),
             {each.execution: each for each in records if isinstance(each, Starter)},
-            frozenset(address for address, is_set in dict(dismissals).items() if is_set),
+            {address: position for address, position in dict(dismissals).items() if position},
             max(self._cut_at, default=None),
         )
 
@@ -150,7 +152,7 @@ class EventMatcher:
         if not search.covers(first, last):
             self._cut_at.append(search.first if search.last >= last else last + 1)
 
-    async def _search_dismissals(self) -> list[tuple[Address, bool]]:
+    async def _search_dismissals(self) -> list[tuple[Address, tuple[int, int] | None]]:
         if (deliveries := self.sources.deliveries) is None:
             return []
         topics = load_contract("Deliveries").event_topic("StarterSet"), _as_topic(self.latest.creator)
@@ -214,8 +216,11 @@ class EventMatcher:
         machine, window = self.window.chain.for_state_machine(schedule.emitter), self.window
         contract, (_, phase_name) = load_contract(MACHINE), name_topics_of(schedule.topics)
         latest = await machine.workflow(versions[-1])
-        days = longest_days(latest) if latest else 0
-        first = await window.cache.first_block_at(self.since - days * DAY_S, window.head)
+        # An outage can hold an execution for much longer than its timeouts.
+        longest_s = MAX_OWED_AGE_S + (longest_days(latest) if latest else 0) * DAY_S
+        oldest = await machine.workflow(versions[0])
+        since = max(self.since - longest_s, oldest.registered_at if oldest else 0)
+        first = await window.cache.first_block_at(since, window.head)
         topics = contract.event_topic("WorkflowExecutionStarted"), None, tuple(versions)
         starts = await self._search(schedule.emitter, topics, _decode_upstream_start, first)
         trails = {
@@ -326,9 +331,11 @@ def _decode_schedule_log(log: ChainLog) -> Starter | ScheduleChange:
     return Starter(log.topics[2], fields["starter"], bool(fields["spent"]))
 
 
-def _decode_dismissal(log: ChainLog) -> tuple[Address, bool] | None:
+def _decode_dismissal(log: ChainLog) -> tuple[Address, tuple[int, int] | None] | None:
+    """Return a dismissal's address, with the log's position unless the log lifts the dismissal."""
     fields = fields_of("Deliveries", log)
-    return (fields["starter"], fields["trusted"]) if is_dismissal(fields["starter"]) else None
+    position = (log.block, log.log_index) if fields["trusted"] else None
+    return (fields["starter"], position) if is_dismissal(fields["starter"]) else None
 
 
 def _decode_change(log: ChainLog) -> ScheduleChange:

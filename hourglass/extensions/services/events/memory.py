@@ -97,7 +97,7 @@ class AccountMemory:
         return known
 
     def remember(self, window: Window, subject: str, fact: T) -> T:
-        """Keep a JSON value that cannot change, and return it."""
+        """Keep a JSON value, also in a command's cache on disk, and return it."""
         remember_fact(window.chain, subject, fact)
         return self.put(fact, subject)
 

@@ -1,22 +1,21 @@
 """Collects the inputs of `find_need` for a service's events. Every coroutine may raise ChainError."""
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import NamedTuple
 
-from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT, read_event_life_s
 from hourglass.chain.executions.execution_workflow import versions_back_from
-from hourglass.chain.executions.resuming import objection_to_automatic_resume
+from hourglass.chain.executions.resuming import Objection, objection_to_automatic_resume
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.port import Occurrence
-from hourglass.extensions.schedules.contracts.skips import check_upstream
 from hourglass.extensions.services.events.deliveries import DeliveryReader
-from hourglass.extensions.services.events.executions import ExecutionReader, has_miss, read_receipt
+from hourglass.extensions.services.events.executions import ExecutionReader, has_miss, read_event
 from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventExecution, EventHistory
 from hourglass.extensions.services.events.memory import AccountMemory
+from hourglass.extensions.services.events.upstream import UpstreamReader
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.story import Gate
@@ -24,14 +23,12 @@ from hourglass.workflow.conditions.trigger_conditions import ResultDelivered
 from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.recovery import EventFacts, Need, Step, find_need
-from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
+from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.starting_event import (
-    LOGGED_TOPIC_COUNT,
     MAX_DATA_BYTES,
     MAX_EVENT_AGE_S,
     MAX_GUARDED_RESULT_AGE_S,
     MAX_OWED_AGE_S,
-    StartingEvent,
     encode_event_payload,
     is_phase_result_log,
     max_start_delay_s,
@@ -44,6 +41,12 @@ MAX_EXACT_TIMES = 16
 """The most blocks in a row whose times are read although the outcomes of their events do not depend on them."""
 
 
+class _ResumeCheck(NamedTuple):
+    block: int
+    objection: str = ""
+    is_final: bool = False
+
+
 @dataclass(slots=True)
 class NeedReader:
     """One reading's needs. A coroutine that serves one event may also raise LookupsSpentError."""
@@ -54,8 +57,13 @@ class NeedReader:
     latest: RegisteredWorkflow
     executions: ExecutionReader
     deliveries: DeliveryReader
-    dismissals: frozenset[Address]
+    upstream: UpstreamReader
+    dismissals: Mapping[Address, tuple[int, int]]
     _times: dict[int, int] = field(default_factory=dict)
+    _dismissed: frozenset[Address] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._dismissed = frozenset(self.dismissals)
 
     async def prepare(self, histories: Sequence[EventHistory]) -> None:
         """Date the events that have failed or have not started, as exactly as their outcomes require."""
@@ -90,14 +98,14 @@ class NeedReader:
         if index is None and not history.is_alone:
             index = await self.executions.read_index(log)
         # A transaction's only event needs no receipt: its position there is at most that in its block.
-        key = "dismissed", log, index, self.dismissals
-        if (is_dismissed := self.memory.get(*key)) is None:
+        key = "dismissal", log, index, self._dismissed
+        if (matches := self.memory.get(*key)) is None:
             address_of = partial(dismissal_address, history.workflow, log.transaction)
             candidates = range(log.log_index + 1) if index is None else (index,)
-            is_dismissed = self.memory.put(
-                any(address_of(each) in self.dismissals for each in candidates), *key
-            )
-        return replace(history, index=index, is_dismissed=is_dismissed)
+            matches = self.memory.put(self._dismissed.intersection(map(address_of, candidates)), *key)
+        return replace(
+            history, index=index, dismissed_at=max(map(self.dismissals.__getitem__, matches), default=None)
+        )
 
     async def add_need(self, history: EventHistory) -> EventHistory:
         """Add the event's need, and omit the third parties' executions that have no bearing on it."""
@@ -118,30 +126,62 @@ class NeedReader:
             EventFacts(time, topics, life_s, runs, history.is_dismissed, history.is_watched), now
         )
         if not runs and not history.is_dismissed and is_phase_result_log(topics):
-            need = await self._check_upstream(history) or need
-        if need.step in (Step.RESTART, Step.RESUME):
-            need = await self._check_resume(need, executions)
+            need = await self.upstream.find_need(history) or need
+        history = replace(history, executions=executions)
         is_retryable = now - time <= max_start_delay_s(topics, is_owed=True)
-        return replace(history, need=need, executions=executions, is_retryable=is_retryable)
+        if runs and not _is_plain(history) and await self._is_of_first_release(history.schedule.address):
+            is_retryable = False
+            if need.step in (Step.RESTART, Step.RESUME):
+                detail = f"{need.detail} Its schedule is of the first release, which restarts nothing."
+                need = Need(Step.LOST, need.reason or Reason.SERVICE_STOPPED, detail.strip(), need.cause)
+        if need.step in (Step.RESTART, Step.RESUME):
+            need = await self._check_resume(need, history)
+        return replace(history, need=need, is_retryable=is_retryable)
 
-    async def _check_resume(self, need: Need, executions: Sequence[EventExecution]) -> Need:
+    async def _is_of_first_release(self, schedule: Address) -> bool:
+        assert self.sources.schedules is not None
+        return await self.sources.schedules.minimum_event_value(schedule) is None
+
+    async def _check_resume(self, need: Need, history: EventHistory) -> Need:
         """Return the need, or a loss if no aggregator may run the event again."""
-        if manual := next((each for each in executions if each.is_manual and each.run.results), None):
+        if manual := next((each for each in history.executions if each.is_manual and each.run.results), None):
             detail = f"{need.detail} It was then run by hand, as execution {manual.label}, which ends its recovery."
             return replace(need, step=Step.LOST, detail=detail.strip())
-        chain, views = self.window.chain, []
-        earlier = [each for each in executions if each.run.results and not each.is_manual]
-        if not earlier or self.sources.initiators is None:
+        if (objection := await self._find_objection(history)) is None:
             return need
+        step = Step.LOST if objection.is_final else need.step
+        return replace(need, step=step, detail=f"{need.detail} {objection.detail}")
+
+    async def _find_objection(self, history: EventHistory) -> Objection | None:
+        """Return the objection to a resume. The previous check stands if it was final, or the lookups are spent."""
+        chain, views, earlier = self.window.chain, [], _list_resumed(history)
+        if not earlier or self.sources.initiators is None:
+            return None
+        if (check := self._recall_check(earlier)) and (check.is_final or self.memory.lookups_left <= 0):
+            return Objection(check.objection, check.is_final) if check.objection else None
         self.memory.spend(RESUME_LOOKUPS)
         for execution in earlier:
             if (view := await chain.execution(execution.start.execution)) is None:
                 raise ChainError(Reason.ENDPOINT_LAGS, f"The endpoint lacks execution {execution.label}.")
             views.append(view)
-        if (objection := await objection_to_automatic_resume(chain, views, self.sources.initiators)) is None:
-            return need
-        step = Step.LOST if objection.is_final else need.step
-        return replace(need, step=step, detail=f"{need.detail} {objection.detail}")
+        objection = await objection_to_automatic_resume(chain, views, self.sources.initiators)
+        check = _ResumeCheck(self.window.head.number)
+        if objection is not None:
+            check = check._replace(objection=objection.detail, is_final=objection.is_final)
+        self.memory.remember(self.window, self._name_check(earlier), check)
+        return objection
+
+    def checked_at(self, history: EventHistory) -> int:
+        """Return the block at which the event's resume was last checked, or -1. Events take turns in this order."""
+        earlier = _list_resumed(history) if any(map(has_miss, history.executions)) else []
+        return check.block if earlier and (check := self._recall_check(earlier)) else -1
+
+    def _recall_check(self, earlier: Sequence[EventExecution]) -> _ResumeCheck | None:
+        stored = self.memory.recall(self.window, self._name_check(earlier))
+        return None if stored is None else _ResumeCheck(*stored)
+
+    def _name_check(self, earlier: Sequence[EventExecution]) -> str:
+        return f"resume of {earlier[-1].label} after {earlier[-1].events[-1].tx_hash.hex()}"
 
     async def _counts(self, execution: EventExecution, not_after: int) -> bool:
         """Return False for a third party's execution that has no result, and that operators will give none."""
@@ -152,36 +192,13 @@ class NeedReader:
         # A late start would otherwise keep a lost event in progress.
         return not execution.is_running or await self.window.time_of(execution.start.block) <= not_after
 
-    async def _check_upstream(self, history: EventHistory) -> Need | None:
-        """Return the need of an upstream result that must start nothing."""
-        subject = (
-            f"upstream {history.schedule.address} {history.log.transaction.hex()} {history.log.digest.hex()}"
-        )
-        if (detail := self.memory.recall(self.window, subject)) is not None:
-            return Need(Step.NOTHING, detail=detail)
-        authorization = Authorization(self.window.chain, self.sources.initiators)
-        rejection = await check_upstream(
-            authorization, self.latest.creator, await self.read_occurrence(history)
-        )
-        if rejection is None:
-            return None
-        if not rejection.is_over:
-            return Need(Step.WAIT)
-        if rejection.is_abandoned:
-            return Need(Step.LOST, rejection.reason, rejection.detail)
-        return Need(Step.NOTHING, detail=self.memory.remember(self.window, subject, rejection.detail))
-
-    async def read_occurrence(self, history: EventHistory) -> Occurrence:
-        """Return the event with all its data."""
-        self.memory.spend()
-        return await read_occurrence(self.window, history)
-
     async def add_payload(self, history: EventHistory) -> EventHistory:
         """Add the payload of a manual execution, unless operators would refuse one."""
         if history.log.data_bytes > MAX_DATA_BYTES or upstream_trust_of(history.schedule.topics) is not None:
             return history
         if (event := self.memory.get("event", history.log)) is None:
-            event = self.memory.put((await self.read_occurrence(history)).event, "event", history.log)
+            self.memory.spend()
+            event = self.memory.put(await read_event(self.window, history), "event", history.log)
         return replace(history, index=event.index, payload=encode_event_payload(event))
 
     async def add_late_waits(self, history: EventHistory) -> EventHistory:
@@ -220,15 +237,8 @@ class NeedReader:
         return False
 
 
-async def read_occurrence(window: Window, history: EventHistory) -> Occurrence:
-    """Return an event in the form in which its schedule starts it. Raises ChainError."""
-    logs, schedule = await read_receipt(window, history.log), history.schedule
-    index = [each.log_index for each in logs].index(history.log.log_index)
-    log, topics = logs[index], logs[index].topics
-    if is_phase_result_log(schedule.topics):
-        topics += tuple(each or bytes(WORD_BYTES) for each in schedule.topics[LOGGED_TOPIC_COUNT:])
-    event = StartingEvent(log.emitter, history.log.transaction, index, topics, log.data)
-    return Occurrence(schedule.address, log.block, event)
+def _list_resumed(history: EventHistory) -> list[EventExecution]:
+    return [each for each in history.executions if each.run.results and not each.is_manual]
 
 
 def _is_plain(history: EventHistory) -> bool:
@@ -240,5 +250,5 @@ def _is_plain(history: EventHistory) -> bool:
             (each.is_sponsored or each.run.results) and not has_miss(each) and not each.is_cancelled
             for each in executions
         )
-        and all(each.state is DeliveryState.DELIVERED for each in history.deliveries)
+        and all(each.state is DeliveryState.DELIVERED for each in history.deliveries if each.is_expected)
     )

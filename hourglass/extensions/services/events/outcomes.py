@@ -1,4 +1,7 @@
-"""Gives an event exactly one outcome. This module does no I/O."""
+"""Gives an event exactly one outcome. This module does no I/O.
+
+Only `_is_served` makes an event `acted` or `not_needed`, and it requires evidence for each part of the event's work.
+"""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -52,13 +55,13 @@ def _decide(history: EventHistory, now: int) -> _Verdict:
     if history.is_dismissed and not running:
         if calls and not history.is_unread:
             return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, calls)), ()))
-        if not calls and (history.is_unread or _is_unfinished(history)):
-            return _Verdict(EventOutcome.DISMISSED)
+        if not calls and not _is_served(history):
+            return _Verdict(EventOutcome.DISMISSED, *_find_failure_by_hand(history) or ())
     if history.is_unread:
         return _Verdict(EventOutcome.IN_PROGRESS, Reason.HEALTH_UNKNOWN, "It has not been read in full.")
     deliveries, need = _open_deliveries(history), history.need
     pending = [each for each in deliveries if each.state is DeliveryState.PENDING]
-    lost = [each for each in deliveries if each.state is DeliveryState.LOST]
+    lost = [each for each in deliveries if each.state in (DeliveryState.STRANDED, DeliveryState.LOST)]
     # While the event can still act, a report of a loss would invite a second action by hand.
     if running or need.step in (Step.START, Step.WAIT, *AGAIN):
         delays = *map(_describe_delivery, (*lost, *pending)), *_find_overdue_phases(running, now)
@@ -66,35 +69,55 @@ def _decide(history: EventHistory, now: int) -> _Verdict:
         if not running and need.reason is not None:
             delay = need.reason, f"{need.detail} {AGAIN.get(need.step, '')}".strip()
         return _Verdict(EventOutcome.IN_PROGRESS, *delay or ())
+    if _is_served(history):
+        outcome = EventOutcome.ACTED if _has_acted(history) else EventOutcome.NOT_NEEDED
+        return _Verdict(outcome, *_find_harmless_failure(history) or (None, need.detail))
     is_cancelled = need.step is Step.DISMISSED and not _is_served_by_hand(history)
     if not is_cancelled and (loss := _find_lost_work(history) or next(map(_describe_delivery, lost), None)):
         remark = " Another of its results can still be delivered, so do not repeat that one." * bool(pending)
         return _Verdict(EventOutcome.LOST, loss[0], loss[1] + remark)
-    if pending:
-        return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, pending)), ()))
-    if is_cancelled:
+    waiting = [each for each in deliveries if each.can_act]
+    if is_cancelled and not waiting:
         return _Verdict(EventOutcome.DISMISSED)
-    outcome = EventOutcome.ACTED if _has_acted(history) else EventOutcome.NOT_NEEDED
-    return _Verdict(outcome, *_find_harmless_failure(history) or (None, need.detail))
+    return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, waiting)), ()))
 
 
-def _is_unfinished(history: EventHistory) -> bool:
-    """Return True if some of a dismissed event's work has not been done."""
-    if any(each.state in (DeliveryState.PENDING, DeliveryState.LOST) for each in _open_deliveries(history)):
-        return True
-    return not _is_served_by_hand(history) and (
-        history.need.step is not Step.NOTHING or _find_lost_work(history) is not None
+def _is_served(history: EventHistory) -> bool:
+    """Return True if every phase that can act has been decided, and every result is delivered or void."""
+    is_decided = _is_served_by_hand(history) or (
+        history.need.step is Step.NOTHING and _find_lost_work(history) is None
     )
+    is_delivered = all(
+        each.state in (DeliveryState.DELIVERED, DeliveryState.VOID) for each in _open_deliveries(history)
+    )
+    return is_decided and is_delivered and not history.is_unread
 
 
 def _open_deliveries(history: EventHistory) -> list[Delivery]:
-    """Return the deliveries, without the lost ones whose phase a later execution has decided again."""
+    """Return the deliveries that the event needs, without the lost ones whose phase was later decided again."""
     return [
         delivery
         for delivery in history.deliveries
-        if delivery.state is not DeliveryState.LOST
-        or not any(_has_decided_again(history, each, delivery) for each in history.executions)
+        if delivery.is_expected
+        and (
+            delivery.state is not DeliveryState.LOST
+            or not any(_has_decided_again(history, each, delivery) for each in history.executions)
+        )
     ]
+
+
+def _find_failure_by_hand(history: EventHistory) -> tuple[Reason, str] | None:
+    """Return why the creator's latest execution has not served an event that was dismissed before it started."""
+    assert history.dismissed_at is not None
+    later = [each for each in history.executions if each.is_manual and each.start[:2] > history.dismissed_at]
+    if not later or history.is_unread or (latest := later[-1]).is_cancelled:
+        return None
+    if missed := find_missed_phases(latest.run):
+        is_permanent = latest.causes[missed[0]] is MissCause.PERMANENT
+        reason = Reason.PERMANENT_ERROR if is_permanent else Reason.QUORUM_NOT_REACHED
+        return reason, f"Phase {latest.name_of(missed[0])!r} of execution {latest.label} got no result."
+    own = (each for each in _open_deliveries(history) if each.execution.start == latest.start)
+    return next(filter(None, map(_describe_delivery, own)), None)
 
 
 def _has_decided_again(history: EventHistory, execution: EventExecution, lost: Delivery) -> bool:
@@ -204,8 +227,10 @@ def _find_overdue_phases(running: Sequence[EventExecution], now: int) -> Iterato
 
 
 def _has_acted(history: EventHistory) -> bool:
-    if history.deliveries:
-        return any(each.state is DeliveryState.DELIVERED for each in history.deliveries)
+    if any(each.state is DeliveryState.DELIVERED for each in history.deliveries):
+        return True
+    if any(each.is_expected for each in history.deliveries):
+        return False
     if any(
         each.version.definition.phases[index].is_stream
         for each in history.executions

@@ -1,7 +1,7 @@
 """Builds a service's account of events with bulk queries, and lookups only for events that have not acted."""
 
 from collections import Counter, defaultdict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain
@@ -10,6 +10,7 @@ from typing import NamedTuple
 from hourglass.chain.port import Block
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import format_time
+from hourglass.extensions.services.events.connections import ConnectionReader
 from hourglass.extensions.services.events.deliveries import DeliveryReader
 from hourglass.extensions.services.events.executions import ExecutionReader, has_miss
 from hourglass.extensions.services.events.facts import (
@@ -24,6 +25,7 @@ from hourglass.extensions.services.events.matching import MAX_SCHEDULES, EventGr
 from hourglass.extensions.services.events.memory import AccountMemory, LookupsSpentError
 from hourglass.extensions.services.events.needs import NeedReader
 from hourglass.extensions.services.events.outcomes import judge_event
+from hourglass.extensions.services.events.upstream import UpstreamReader
 from hourglass.extensions.services.health import EventAccount, EventOutcome, ServiceEvent
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.monitoring.event_loop import LoopThrottle
@@ -52,6 +54,8 @@ class AccountReading(NamedTuple):
     """The events that no earlier reading had settled."""
     executions: frozenset[ExecutionId]
     """The executions that name one of the events."""
+    blind_spots: tuple[str, ...] = ()
+    """Those gaps that can hide an execution or a delivery of an event that has been read in full."""
 
 
 @dataclass(slots=True)
@@ -68,8 +72,12 @@ class AccountReader:
         open_window: Callable[[ChainId], Awaitable[Window]],
         latest: RegisteredWorkflow,
         schedules: Sequence[ScheduleOverview],
+        urgent: Collection[bytes] = (),
     ) -> AccountReading:
-        """Return the account of these event schedules. `open_window` opens a destination chain. Raises ChainError."""
+        """Return the account of these event schedules. Raises ChainError.
+
+        `open_window` opens a destination chain. The events of the `urgent` transactions are read first.
+        """
         key = latest.creator, latest.definition.name
         memory = self._memories.pop(key, None) or AccountMemory()
         while sum(each.count_items() for each in self._memories.values()) > MAX_KEPT_ITEMS:
@@ -82,23 +90,34 @@ class AccountReader:
         chosen = sorted(schedules, key=lambda each: each.is_active)[-MAX_SCHEDULES:]
         matches = await EventMatcher(self.sources, window, memory, latest, since, first).find(chosen)
         executions = ExecutionReader(window, memory, latest, matches.starters)
-        deliveries = DeliveryReader(self.sources, window, memory, open_window)
-        needs = NeedReader(self.sources, window, memory, latest, executions, deliveries, matches.dismissals)
-        audit = _Audit(window, memory, latest, matches, executions, deliveries, needs)
-        entries = await audit.run()
-        gaps = list(dict.fromkeys(deliveries.failures))
+        starts = [start for group in matches.groups for start, _ in group.starts]
+        connections = ConnectionReader(self.sources, window, memory)
+        await connections.search(await executions.list_versions(starts))
+        deliveries = DeliveryReader(self.sources, window, memory, connections, open_window)
+        upstream = UpstreamReader(self.sources, window, memory, latest.creator, first)
+        needs = NeedReader(
+            self.sources, window, memory, latest, executions, deliveries, upstream, matches.dismissals
+        )
+        audit = _Audit(window, memory, latest, matches, executions, deliveries, needs, frozenset(urgent))
+        entries, blind_spots = await audit.run(), []
         if len(schedules) > MAX_SCHEDULES:
-            gaps.append(f"Only {MAX_SCHEDULES} of the service's {len(schedules)} event schedules were read.")
+            blind_spots.append(
+                f"Only {MAX_SCHEDULES} of the service's {len(schedules)} event schedules were read."
+            )
+        if not connections.is_complete:
+            blind_spots.append(
+                "The search for the service's consumers reached its limit, so some may be missing."
+            )
+        gaps = [*dict.fromkeys(deliveries.failures), *blind_spots]
         if matches.cut_at is not None:
             cut_at = format_time(await window.time_of(matches.cut_at))
             gaps.append(f"The search for events reached its limit, so those before {cut_at} may be missing.")
         if any(each.reason is Reason.HEALTH_UNKNOWN for each in entries):
             gaps.append("Some events could not be read in full within the limits of one reading.")
         memory.end_reading()
-        named = frozenset(start.execution for group in matches.groups for start, _ in group.starts)
-        return AccountReading(
-            EventAccount(since, tuple(entries), not gaps), tuple(gaps), audit.histories, named
-        )
+        named = frozenset(start.execution for start in starts)
+        account = EventAccount(since, tuple(entries), not gaps)
+        return AccountReading(account, tuple(gaps), audit.histories, named, tuple(blind_spots))
 
 
 def _first_day(head: Block) -> int:
@@ -116,6 +135,7 @@ class _Audit:
     executions: ExecutionReader
     deliveries: DeliveryReader
     needs: NeedReader
+    urgent: frozenset[bytes]
     histories: dict[TriggerLog, EventHistory] = field(default_factory=dict)
     _throttle: LoopThrottle = field(default_factory=LoopThrottle)
 
@@ -130,10 +150,14 @@ class _Audit:
         found = await self.executions.read(start for group in groups for start, _ in group.starts)
         # Failures get the lookups first, so that no number of harmless events can hide one.
         groups.sort(key=lambda group: (_rank(group, found), -group.logs[0].log.block))
+        groups.sort(key=lambda group: group.logs[0].log.transaction not in self.urgent)
         counts = Counter(each.log.transaction for group in self.matches.groups for each in group.logs)
         histories = [each for group in groups for each in await self._open(group, found, counts)]
         histories = await self._add_deliveries(histories)
         await self.needs.prepare(histories)
+        histories.sort(
+            key=lambda each: (each.log.transaction not in self.urgent, self.needs.checked_at(each))
+        )
         for history in histories:
             self.histories[history.log] = await self._complete(history)
             await self._throttle.pause()
@@ -206,27 +230,29 @@ class _Audit:
     async def _explain(self, execution: EventExecution, history: EventHistory) -> EventExecution:
         if not execution.is_strangers_failure:
             execution = await self.executions.add_causes(execution)
-        if execution.is_running or (history.deliveries and not execution.causes):
+        if execution.is_running or (
+            any(each.is_expected for each in history.deliveries) and not execution.causes
+        ):
             return execution
-        indices = map(PhaseIndex, range(len(execution.version.definition.phases)))
-        consumers = [each for each in indices if await self.deliveries.consumers_of(execution.version, each)]
+        consumers = set[PhaseIndex]()
+        for index in map(PhaseIndex, range(len(execution.version.definition.phases))):
+            connections = await self.deliveries.connections.find(execution, index)
+            if any(each.original for each in connections.values()):
+                consumers.add(index)
         return replace(execution, consumers=frozenset(consumers))
 
     async def _add_examinations(self) -> None:
         """Find out why results are undelivered, and then which waits for them were cut short."""
-        pending = [
-            delivery
-            for history in self.histories.values()
-            for delivery in history.deliveries
-            if delivery.state is DeliveryState.PENDING and (delivery.is_open_call or not history.is_dismissed)
-        ]
-        dismissed = {
-            each.key
-            for history in self.histories.values()
-            if history.is_dismissed
-            for each in history.deliveries
-        }
-        examined = {each.key: each for each in await self.deliveries.examine(pending, dismissed)}
+        pending, dismissed, urgent = list[Delivery](), set[str](), set[str]()
+        for log, history in self.histories.items():
+            own = [each for each in history.deliveries if each.state is DeliveryState.PENDING]
+            is_done = history.need.step is Step.NOTHING and not history.is_dismissed
+            # A consumer that was connected later costs a finished event no examination.
+            if not is_done or any(each.is_expected or each.execution.causes for each in own):
+                pending += own
+                dismissed.update(each.key for each in own if _is_given_up(history, each))
+                urgent.update(each.key for each in own if log.transaction in self.urgent)
+        examined = {each.key: each for each in await self.deliveries.examine(pending, dismissed, urgent)}
         for log, history in self.histories.items():
             deliveries = tuple(examined.get(each.key, each) for each in history.deliveries)
             is_unread = any(each.execution.start.execution in self.deliveries.unread for each in deliveries)
@@ -247,9 +273,20 @@ class _Audit:
     def _is_settled(self, history: EventHistory) -> bool:
         """Return True if no reorg can change the event's logs or deliveries."""
         last = max((each.events[-1].block for each in history.executions), default=history.log.block)
-        return last < self.window.head.number - REORG_DEPTH and not any(
-            each.start.execution in self.deliveries.unsettled for each in history.executions
+        is_old = last < self.window.head.number - REORG_DEPTH
+        return (
+            is_old
+            and self.deliveries.connections.is_complete
+            and not any(each.start.execution in self.deliveries.unsettled for each in history.executions)
         )
+
+
+def _is_given_up(history: EventHistory, delivery: Delivery) -> bool:
+    """Return True if the event was dismissed, and the result is not from the creator's own execution since then."""
+    execution = delivery.execution
+    return history.dismissed_at is not None and not (
+        execution.is_manual and execution.start[:2] > history.dismissed_at
+    )
 
 
 def _rank(group: EventGroup, found: dict[ExecutionId, EventExecution]) -> int:

@@ -48,6 +48,18 @@ def note_harmless_failure(facts: ServiceFacts) -> Iterator[ServiceProblem]:
         yield build_problem(NOTE, event.reason, event.detail, _explain(event))
 
 
+def note_failures_by_hand(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield a note for each reason for which the creator's executions of dismissed events have not served them."""
+    for reason, events in _by_reason(
+        facts.events.with_outcome(EventOutcome.DISMISSED) if facts.events else ()
+    ):
+        event, others = events[-1], _count_others(events, "earlier", "unserved")
+        detail = (
+            f"{name_event(event)} is dismissed, and its execution by hand has not served it. {event.detail}"
+        )
+        yield build_problem(NOTE, reason, detail + others, _explain(event))
+
+
 def name_event(event: ServiceEvent) -> str:
     """Return an event as the subject of a sentence. If it has an execution, commands take that ID instead."""
     digits = event.transaction_hash.hex()
@@ -61,7 +73,8 @@ def advise_on_loss(event: ServiceEvent) -> str:
         return f"{retry}It can be dismissed only once its certified calls have acted or been dropped."
     if not event.retry_command:
         return (
-            f"If its work is still needed, do it by hand. Dismiss the event with `{event.dismiss_command}`."
+            f"First dismiss the event with `{event.dismiss_command}`, which shows what has acted. "
+            "Then do the rest by hand, if it is still needed."
         )
     return f"Remove the cause, and retry it with `{event.retry_command}`, or dismiss it with `{event.dismiss_command}`."
 

@@ -27,8 +27,9 @@ async def advise(cause: Reason, *states: DeliveryState) -> dict:
 async def test_a_reverting_call_is_dropped_before_its_event_runs_again(cause: Reason) -> None:
     steps = " ".join((await advise(cause, STUCK))["steps"])
     assert (
-        steps.index("cancel --dismiss")
+        steps.index("workflow cancel 0x")
         < steps.index("ignoreEarlier()")
+        < steps.index("cancel --dismiss")
         < steps.index("allow-starter")
         < steps.index(PAYLOAD.hex())
     )

@@ -1,8 +1,10 @@
 """The account of events on an in-memory chain without nodes, on which the test sends every transaction."""
 
+import json
 from collections import Counter
 from dataclasses import dataclass, replace
 from math import inf
+from unittest.mock import AsyncMock
 
 import pytest
 from simulation.console_visitor import open_memory_sources
@@ -10,7 +12,7 @@ from support.chain import resumes
 from support.chain.backends import open_memory_chain
 from support.chain.retries import EMITTER, LIMITS, OPENED, PAY, PAYOUT, RAINFALL, UNLISTED, Insurer, cover
 
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, CheckPhaseTimeout
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.port import ChainLog
@@ -18,11 +20,12 @@ from hourglass.cli.executions.services import format_services
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
-from hourglass.extensions.services.events import memory, searches
+from hourglass.extensions.services.events import deliveries, memory, searches
 from hourglass.extensions.services.events.periods import Period, ScheduleChange, find_periods
 from hourglass.extensions.services.facts import DeclaredService
 from hourglass.extensions.services.health import EventOutcome, ServiceState
 from hourglass.extensions.services.reader import ServiceReader
+from hourglass.extensions.services.rules.events import advise_on_loss
 from hourglass.extensions.services.runs import MAX_RUNS
 from hourglass.extensions.services.sources import Destination
 from hourglass.reasons import Reason
@@ -135,6 +138,18 @@ async def watch(insurer):
     service = Service(insurer, ServiceReader(sources), requests)
     await service.call_deliveries("setStarter", insurer.schedule, True)
     return service
+
+
+async def follow(service):
+    """Start the workflow `audit` after each payout."""
+    insurer, world = service.insurer, service.insurer.world
+    await world.register_workflow(WorkflowDefinition("audit", (build_phase_definition("check"),)))
+    awaited = AwaitedResult("cover", "pay").event(world.admin.address, world.chain.state_machine)
+    await world.send(
+        build_create_for_events_call(
+            insurer.schedules.address, world.admin.address, "audit", awaited, LIMITS, 10**18
+        )
+    )
 
 
 @pytest.fixture
@@ -287,12 +302,7 @@ async def test_an_event_below_the_minimum_is_none_and_a_long_one_is_lost(service
 
 async def test_upstream_results_are_events_and_a_third_partys_needs_nothing(service):
     insurer, world = service.insurer, service.insurer.world
-    await world.register_workflow(WorkflowDefinition("audit", (build_phase_definition("check"),)))
-    awaited = AwaitedResult("cover", "pay").event(world.admin.address, world.chain.state_machine)
-    creation = build_create_for_events_call(
-        insurer.schedules.address, world.admin.address, "audit", awaited, LIMITS, 10**18
-    )
-    await world.send(creation)
+    await follow(service)
     await service.serve(await insurer.emit())
     strangers = await world.execute(insurer.version, b"", UNLISTED)
     await insurer.complete(strangers, RAINFALL, PAYOUT)
@@ -409,6 +419,110 @@ async def test_events_beyond_the_lookups_of_one_reading_are_unknown_until_the_ne
         [IN_PROGRESS, LOST, LOST],
     )
     assert await service.outcomes() == [LOST] * 3
+
+
+async def test_events_that_await_a_resume_take_turns_until_the_account_is_complete(rules_2, monkeypatch):
+    monkeypatch.setattr(memory, "MAX_LOOKUPS", 20)
+    async with resumes.open_memory_office(resumes.two_steps()) as office:
+        service = await watch(office.insurer)
+        for _ in range(3):
+            await office.run(await office.insurer.start(await office.insurer.emit()), ("close",))
+        readings = [await service.reader.read_events(office.world.admin.address, "cover") for _ in range(3)]
+        assert [each.account.is_complete for each in readings] == [False, True, True]
+
+
+async def test_upstream_results_without_a_start_cost_a_lookup_only_once(service, monkeypatch):
+    monkeypatch.setattr(memory, "MAX_LOOKUPS", 2)
+    await follow(service)
+    for _ in range(3):
+        await service.serve(await service.insurer.emit())
+    assert not (await service.health("audit")).events.is_complete
+    assert await service.outcomes("audit") == [IN_PROGRESS] * 3
+
+
+async def test_the_result_of_an_upstream_execution_that_an_outage_has_held_is_an_event(service):
+    insurer, world = service.insurer, service.insurer.world
+    phases = build_phase_definition("rain", max_attempts=3), build_phase_definition("pay", 0)
+    await insurer.register(WorkflowDefinition("cover", phases))
+    upstream = await insurer.start(await insurer.emit())
+    await world.advance(20 * DAY)
+    await world.send(CheckPhaseTimeout(upstream, 0))
+    await follow(service)
+    await insurer.complete(upstream, RAINFALL, PAYOUT)
+    await world.advance(50 * DAY)
+    assert await service.outcomes("audit") == [LOST]
+
+
+async def test_further_runs_examine_the_results_that_earlier_ones_have_left(service, monkeypatch):
+    monkeypatch.setattr(deliveries, "MAX_EXAMINED", 2)
+    insurer, disk = service.insurer, {}
+    for result in (b"value", PAYOUT, PAYOUT):
+        await insurer.complete(await insurer.start(await insurer.emit()), RAINFALL, result, b"")
+    await insurer.world.advance(3_600)
+
+    async def list_unread(*urgent):
+        reader = ServiceReader(service.reader.sources)
+        reading = await reader.read_events(insurer.world.admin.address, "cover", urgent)
+        return [log.transaction for log, history in reading.histories.items() if history.is_unread]
+
+    (last,) = await list_unread()
+    assert last not in await list_unread(last)
+    monkeypatch.setattr(memory, "remember_fact", lambda _, key, fact: disk.update({key: json.dumps(fact)}))
+    monkeypatch.setattr(memory, "recall_fact", lambda _, key: json.loads(disk.get(key, "null")))
+    assert [await list_unread(), await list_unread()] == [[last], []]
+
+
+async def test_causes_are_read_again_after_a_change_of_the_aggregators(service, monkeypatch):
+    await service.lose()
+    await service.events()
+    monkeypatch.setattr(memory, "MAX_LOOKUPS", 0)
+    assert (await service.health()).events.is_complete
+    monkeypatch.setattr(MemoryChain, "aggregators", AsyncMock(return_value=(UNLISTED.address,)))
+    assert not (await service.health()).events.is_complete
+
+
+@pytest.mark.parametrize("fault", ["timeout", "no delivery"])
+async def test_an_execution_by_hand_that_does_not_serve_a_dismissed_event_is_a_note(service, fault):
+    insurer, (event, _) = service.insurer, await service.lose()
+
+    async def execute():
+        return await insurer.world.execute(insurer.version, encode_event_payload(event))
+
+    async def read_notes():
+        health = await service.health()
+        return health.events.entries[0].outcome, ["by hand" in note for note in health.notes]
+
+    await insurer.fail(await execute())
+    await service.call_deliveries("setStarter", dismissal_address("cover", event.transaction_hash, 0), True)
+    assert await read_notes() == (DISMISSED, [])
+    execution = await execute()
+    if fault == "timeout":
+        await insurer.fail(execution)
+    else:
+        await insurer.complete(execution, RAINFALL, b"value", b"")
+        await insurer.world.advance(600)
+    assert await read_notes() == (DISMISSED, [True])
+    if fault == "timeout":
+        await insurer.complete(execution := await execute(), RAINFALL, b"value", b"")
+    await service.deliver(execution, b"value")
+    assert await read_notes() == (ACTED, [])
+
+
+async def test_an_execution_by_hand_with_a_wrong_index_hides_no_dismissal(service):
+    insurer = service.insurer
+    event = await insurer.emit()
+    await insurer.world.advance(DAY + 60)
+    await insurer.fail(
+        await insurer.world.execute(insurer.version, encode_event_payload(replace(event, index=17)))
+    )
+    await service.call_deliveries("setStarter", dismissal_address("cover", event.transaction_hash, 0), True)
+    assert await service.outcomes() == [DISMISSED]
+
+
+async def test_the_advice_for_a_lost_event_puts_its_dismissal_before_any_work_by_hand(service):
+    await service.insurer.emit(bytes(MAX_DATA_BYTES + 1))
+    advice = advise_on_loss(*await service.events())
+    assert advice.index("cancel --dismiss") < advice.index("by hand")
 
 
 async def test_the_account_keeps_a_lost_event_for_62_days(service):
