@@ -8,11 +8,13 @@ recording.
 from collections import defaultdict
 from dataclasses import dataclass, replace
 
+from hourglass.chain.executions.resume_plan import primary_name
 from hourglass.errors import ChainError, HandlerError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.records.result_text import common_prefix_length, decode_for_display, truncate
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, decided_slots, recorded_attempts
 from hourglass.replay.findings import ReplayVerdict, format_result
+from hourglass.replay.kept_results import find_kept_source
 from hourglass.replay.operator_results import ReplayTools, recompute_result, verified_ticks
 from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.workflow.authoring.authored_phase import Phase
@@ -23,7 +25,7 @@ from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.handler.chain_reads import ChainReadError
-from hourglass.workflow.identifiers import Attempt, PhaseIndex, Tick
+from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.streams.series import decode_certified_value
 from messages.types import Proposal, ShortProposal
@@ -110,6 +112,9 @@ async def _rerun(
         )
     recorded = _format_typed_result(decided.result, phase, slot.tick)
     try:
+        if source := await _find_source(decided, attempt, tools):
+            detail = f"the retry repeats a result of execution 0x{source.hex()}: replay that execution"
+            return compared(ReplayVerdict.GAP, recorded, detail)
         value = await recompute_result(slot, attempt, tools, decided.result)
     except (ChainError, HandlerError, RefusedError) as error:
         is_failed_read = isinstance(error, ChainReadError) and error.reason not in FORBIDDEN_READS
@@ -133,6 +138,18 @@ async def _rerun(
         # The displayed values are truncated before the first difference.
         now += f" differs from byte {common_prefix_length(value, decided.result)} on"
     return compared(ReplayVerdict.DIFFERS, recorded, now)
+
+
+async def _find_source(
+    decided: DecidedSlot, attempt: RecordedAttempt, tools: ReplayTools
+) -> ExecutionId | None:
+    """Return the execution from which a retry may have kept this result. Raises ChainError."""
+    terms = attempt.terms
+    if tools.past_chain is None or terms.plan.ticks:
+        return None
+    name = primary_name(tools.workflow.definition, terms.slot.phase_index)
+    source = await find_kept_source(tools.past_chain.chain, terms.payload, name, decided.result)
+    return None if source is None else source.key[0]
 
 
 def _awaits_event(phase: PhaseDefinition) -> bool:

@@ -32,6 +32,7 @@ from hourglass.chain.port import PhaseView
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, certified_ticks
+from hourglass.replay.kept_results import is_kept_observation, restore_kept_calls
 from hourglass.replay.past_chain import HistoricalChain, resolve_hashed_payload
 from hourglass.workflow.conditions.stored_waits import is_certified_without_handler
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -87,6 +88,8 @@ async def recompute_result(
     """
     if is_certified_without_handler(attempt.terms.phase, recorded):
         return recorded  # The signatures show how the wait ended, and no code computes that.
+    if is_kept_observation(attempt, recorded):
+        return recorded  # Operators reduce nothing for a result that a retry keeps.
     if not attempt.terms.plan.observes:
         return await _run_duty(attempt.terms.build_request(attempt.terms.slot), attempt, tools, 0.0)
     refusal: RefusedError | None = None
@@ -257,7 +260,10 @@ class ReplayIO:
         """Run the handler. Raises `HandlerError`, or `ChainError` if its chain reads cannot be repeated."""
         code, past = Invocation(request, evidence, self.me.operator), self.tools.past_chain
         if past is not None:
-            code = await past.add_chain_context(code, self.ended_at, self.me, self.tools.handlers)
+            restored = await restore_kept_calls(request, self.tools.workflow.definition, past.chain)
+            code = await past.add_chain_context(
+                replace(code, request=restored), self.ended_at, self.me, self.tools.handlers
+            )
         return await self.tools.handlers.run(code)
 
     async def reduce(self, proposal: Proposal, evidence: ChainSnapshot) -> bytes:

@@ -44,6 +44,10 @@ UNSTATED_EXPIRY_MESSAGE = (
     'and a later call is lost. Write `calls_expire="5m"` for a response such as a pause, or `calls_expire="never"` for '
     "work that must not be lost, such as a payout."
 )
+UNDELIVERED_CALLS_MESSAGE = (
+    "It states `calls_expire` but no `deliver_to`, so its calls are certified and never made. Name a forwarder, as in "
+    '`deliver_to=contract_address("forwarder")`, unless you connect one after the registration.'
+)
 COMPUTED_CONDITION_MESSAGE = (
     "If its function returns a condition on a watched value or on approvals, `calls_expire` counts from the phase's "
     "start, and the calls can expire during the wait. In that case, return them from a later phase."
@@ -216,7 +220,11 @@ def warn_of_expiry(
 ) -> Iterator[tuple[str, str]]:
     """Yield the rule and the message of each warning about a phase's calls."""
     lifetime_s = phase.settings.calls_expire_s
-    if phase.value_type not in (CALL, CALLS) or not (definition.consumer or definition.remote_consumers):
+    if phase.value_type not in (CALL, CALLS):
+        return
+    if not (definition.consumer or definition.remote_consumers):
+        if lifetime_s is not None:
+            yield "undelivered_calls", UNDELIVERED_CALLS_MESSAGE
         return
     if lifetime_s is None and default_result_age_s(definition, None, payloads) > MAX_LIFETIME_S:
         yield "unstated_expiry", UNSTATED_EXPIRY_MESSAGE

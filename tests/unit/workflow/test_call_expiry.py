@@ -21,6 +21,7 @@ from hourglass.operations.review.offline import offline_findings
 from hourglass.reasons import Reason
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.limits import MAX_RESULT_BYTES
+from hourglass.workflow.review.definition_warnings import find_definition_warnings
 from hourglass.workflow.streams.actions import CallTerms, decode_calls, encode_calls, holds_calls, split_terms
 
 FORWARDER = "0x" + "f0" * 20
@@ -172,3 +173,18 @@ async def test_calls_may_fill_a_result(stated, size):
     _, phase = build(calls_expire=stated)
     result = await encode_result(phase, context_for(phase), Call(POOL, bytes(size)), False)
     assert len(result) == MAX_RESULT_BYTES
+
+
+@pytest.mark.parametrize(
+    ("options", "is_warned"),
+    [
+        ({"deliver_to": None, "calls_expire": "5m"}, True),
+        ({"deliver_to": None, "calls_expire": "never"}, True),
+        ({"deliver_to": None}, False),
+        ({"deliver_to": Consumer(FORWARDER, chain_id=8453), "calls_expire": "never"}, False),
+    ],
+)
+def test_calls_with_terms_but_no_consumer_get_a_warning(options, is_warned):
+    workflow, _ = build(**options)
+    rules = [finding.rule for finding in find_definition_warnings(workflow, workflow.compile())]
+    assert ("undelivered_calls" in rules) is is_warned
