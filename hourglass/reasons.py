@@ -512,7 +512,8 @@ class Reason(Enum):
         "The execution started too long after its event.",
         (
             "An event starts executions for a day, or for 30 days if its calls are owed or its work is half done. "
-            "After a result that a policy guards, the limit is 15 minutes. Consumer contracts would mistake the "
+            "After a result that a policy guards, the limit is 15 minutes unless calls are owed. "
+            "Consumer contracts would mistake the "
             "result for an older event for the latest result."
         ),
         (

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
+from agent.reading.retired_versions import check_retirement
 from agent.reading.retry_checks import RetryChecks
 from agent.rules.checks import Rejection
 from agent.rules.starting_event_checks import StartingEventChecks
@@ -15,7 +16,7 @@ from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.executions.authorization import Authorization
-from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.chain.executions.objections import objection_to_dismissal
 from hourglass.chain.executions.retries import Repetition
 from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.port import Chain, ExecutionView
@@ -139,21 +140,26 @@ class CauseChecks:
             creator, execution
         ):
             return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
-        if not started_by_creator and await self._is_dismissed(workflow, execution, cause[0]):
-            where = f"log {cause[0].index} of transaction 0x{cause[0].transaction_hash.hex()}"
-            return Rejection(Reason.EVENT_DISMISSED, f"The workflow's creator has dismissed {where}.")
+        if not started_by_creator and (
+            rejection := await self._check_dismissal(workflow, execution, cause[0])
+        ):
+            return rejection
         payload = None if cause[0] == claimed_event else encode_full_event_payload(cause[0])
-        return _VerifiedCause(origin.head, VerifiedEvent(payload, cause[1], plan))
-
-    async def _is_dismissed(
-        self, workflow: RegisteredWorkflow, execution: ExecutionView, event: StartingEvent
-    ) -> bool:
-        """Return True if a schedule runs an event that the creator has given up. An account may serve it by hand."""
         accounts = self.authorization.accounts
-        dismissal = dismissal_address(workflow.definition.name, event.transaction_hash, event.index)
-        if accounts is None or not await accounts.is_trusted(workflow.creator, dismissal):
-            return False
-        return await accounts.event_starter(execution.initiator, event) is not None
+        retired = (
+            None if accounts is None else await check_retirement(self.chain, accounts, workflow, execution)
+        )
+        return _VerifiedCause(origin.head, VerifiedEvent(payload, cause[1], plan, retired))
+
+    async def _check_dismissal(
+        self, workflow: RegisteredWorkflow, execution: ExecutionView, event: StartingEvent
+    ) -> Rejection | None:
+        """Reject a schedule's execution for an event that the creator has given up. An account may serve it by hand."""
+        accounts = self.authorization.accounts
+        if accounts is None or (objection := await objection_to_dismissal(accounts, workflow, event)) is None:
+            return None
+        is_by_schedule = await accounts.event_starter(execution.initiator, event) is not None
+        return Rejection(objection.reason, objection.detail) if is_by_schedule else None
 
     async def _verify_starter(self, starter: _Starter, origin: ExecutionOrigin) -> _VerifiedCause | Rejection:
         """Verify the account that started a stream without an event. Its streams share one check per block."""

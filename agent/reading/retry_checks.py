@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 from agent.rules.checks import Rejection
 from agent.rules.starting_event_checks import StartingEventChecks
 from hourglass.chain.executions.authorization import Accounts, Authorization
+from hourglass.chain.executions.objections import NextExecution, Objections
 from hourglass.chain.executions.resume_plan import Objection, ResumePlan, RetryStart
-from hourglass.chain.executions.resuming import MAX_CACHED, Resumes
+from hourglass.chain.executions.resuming import MAX_CACHED
 from hourglass.chain.executions.retries import (
     find_first_execution,
-    objection_to_age,
     trace_retries,
     was_start_paid,
 )
@@ -18,7 +18,7 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import BlockNumber
-from hourglass.workflow.starting_event import EventPosition, StartingEvent, max_start_delay_s
+from hourglass.workflow.starting_event import MAX_OWED_AGE_S, EventPosition, StartingEvent
 
 NOT_A_RETRIER = Rejection(
     Reason.START_UNAUTHORIZED,
@@ -32,12 +32,14 @@ class RetryChecks:
 
     events: StartingEventChecks
     authorization: Authorization
-    _resumes: Resumes | None = field(init=False)
+    _objections: Objections | None = field(init=False)
     _paid: BoundedCache[object, bool] = field(default_factory=lambda: BoundedCache(MAX_CACHED))
 
     def __post_init__(self) -> None:
         accounts = self.authorization.accounts
-        self._resumes = None if accounts is None else Resumes(self.events.chain, accounts)
+        self._objections = (
+            None if accounts is None else Objections(self.events.chain, accounts, searches_logs=False)
+        )
 
     async def check(
         self,
@@ -54,31 +56,25 @@ class RetryChecks:
         rejection = await self.events.check(root.execution_id, original, at.block, head)
         if rejection is None and not retried:
             return None
-        if rejection and execution.started_at - at.time > max_start_delay_s(event.topics, is_owed=True):
+        if rejection and execution.started_at - at.time > MAX_OWED_AGE_S:
             return rejection  # The age bounds the search for the first execution.
-        if accounts is None or self._resumes is None:
+        if accounts is None or self._objections is None:
             return rejection or Rejection(Reason.STARTERS_UNKNOWN, "The execution is a retry.")
         start = await self._read_start(accounts, version, execution, event)
         if start is None or not (start.is_by_owner or retried):
             return rejection or NOT_A_RETRIER
-        plan, has_calls = None, False
-        if retried:
-            # Each schedule would retry the execution once.
-            if retried[0].initiator != execution.initiator:
-                detail = f"Execution 0x{retried[0].execution_id.hex()} has another schedule."
-                return Rejection(Reason.START_UNAUTHORIZED, detail)
-            resume = await self._resumes.judge(retried[::-1], version, start, await chain.head())
-            if isinstance(resume, Objection):
-                return Rejection(Reason.START_UNAUTHORIZED, resume.detail)
-            plan, has_calls = resume.plan, resume.has_calls
+        # Each schedule would retry the execution once.
+        if retried and retried[0].initiator != execution.initiator:
+            detail = f"Execution 0x{retried[0].execution_id.hex()} has another schedule."
+            return Rejection(Reason.START_UNAUTHORIZED, detail)
         first = await find_first_execution(chain, root, original, at)
-        if rejection := await self.events.check(first.execution_id, original, at.block, head):
-            return rejection
-        is_half_done = bool(plan and plan.kept) if start.is_by_owner else has_calls
-        detail = await objection_to_age(
-            chain, first, event, at.time, start, version, is_half_done=is_half_done
+        verdict = await self._objections.judge(
+            NextExecution(execution.initiator, original, at, version, start, retried[::-1], first)
         )
-        return Rejection(Reason.EVENT_TOO_OLD, detail) if detail else plan
+        if isinstance(verdict, Objection):
+            return Rejection(verdict.reason, verdict.detail)
+        rejection = await self.events.check(first.execution_id, original, at.block, head)
+        return rejection or (verdict.plan if retried else None)
 
     async def _read_start(
         self, accounts: Accounts, version: RegisteredWorkflow, execution: ExecutionView, event: StartingEvent

@@ -47,6 +47,7 @@ from hourglass.certificate.ticks import TickScope
 from hourglass.chain.executions.resume_plan import ResumePlan
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText
+from hourglass.workflow.call_marks import returns_calls
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.speculation import can_run_speculatively
 from hourglass.workflow.identifiers import (
@@ -133,6 +134,8 @@ class VerifiedEvent(NamedTuple):
     position: EventPosition
     plan: ResumePlan | None = None
     """Set if the execution is a retry."""
+    calls_rejection: Rejection | None = None
+    """Set if the phases that return calls must get no result."""
 
 
 class PipelineIO(Protocol):
@@ -258,6 +261,8 @@ async def verify(
     if isinstance(snapshot, ReportSnapshot):
         return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
     if event is not None:
+        if event.calls_rejection is not None and returns_calls(snapshot.phase):
+            return _as_public(event.calls_rejection, is_release)
         payload = event.payload or snapshot.payload
         snapshot = replace(snapshot, payload=payload, event_position=event.position, plan=event.plan)
     if rejection := check_not_barred(slot.phase_index, snapshot):

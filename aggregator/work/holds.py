@@ -1,6 +1,7 @@
 """Reads what the timeout job needs to know before it withholds a timeout."""
 
 from aggregator.sources.phases import PhaseSource
+from aggregator.work.delivery_waits import DeliveryWait
 from aggregator.work.phases import OpenAttempt
 from aggregator.work.timeouts import Hold
 from hourglass.certificate.certification import AnyTable
@@ -8,12 +9,9 @@ from hourglass.chain.port import Chain
 from hourglass.chain.tables.acceptance import LATEST, TableCheck, TableId
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.conditions.stored_waits import is_open_ended_wait, wait_of
-from hourglass.workflow.conditions.trigger_conditions import ResultDelivered, leaves_of
-from hourglass.workflow.conditions.waiting import is_awaited
-from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution.holding import hold_until, may_hold
+from hourglass.workflow.execution.holding import earliest_timeout, hold_until, may_hold
 from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp
+from hourglass.workflow.starting_event import decode_event_payload
 
 
 async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
@@ -39,19 +37,19 @@ async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
     # A third party's executions would otherwise fill this node's memory for free.
     if until <= execution.as_of or not await source.causes.is_sponsored(started.execution_id):
         return None
-    if (driver := attempt.driver) is None:
-        return Hold(await source.read_context(attempt.work), until)
-    terms = driver.session.terms
-    return Hold(terms, until, _awaits_source_delivery(terms.phase) and driver.session.is_condition_unmet)
-
-
-def _awaits_source_delivery(phase: PhaseDefinition) -> bool:
-    """Return True if the phase waits only for owed calls on the source chain, whose deliveries this node sees."""
-    wait = wait_of(phase)
-    if wait is None or not is_open_ended_wait(phase):
-        return False
-    awaited = [leaf for leaf in leaves_of(wait.condition) if is_awaited(leaf)]
-    return all(isinstance(leaf, ResultDelivered) and leaf.chain_id is None for leaf in awaited)
+    terms = (
+        await source.read_context(attempt.work) if attempt.driver is None else attempt.driver.session.terms
+    )
+    accounts, definition = source.initiators, workflow.definition
+    has_successor = (
+        decode_event_payload(execution.payload) is not None
+        and await source.causes.authorization.owner_of(execution.initiator) != execution.initiator
+    )
+    if accounts is not None:
+        wait = DeliveryWait(source.chain, accounts, definition, execution, terms, has_successor)
+        if await wait.is_pending():
+            return Hold(terms, until, awaits_delivery=wait.is_pending)
+    return Hold(terms, until, 0 if has_successor else earliest_timeout(definition, started))
 
 
 async def read_latest_table(

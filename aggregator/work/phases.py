@@ -82,8 +82,6 @@ class OpenAttempt:
     """True if the session must be restarted, because it was opened with data that is now outdated."""
     is_discarded: bool = False
     """True if this speculative attempt was discarded, because the prediction behind it proved wrong."""
-    has_seen_delivery: bool = False
-    """True if a result of the execution has been delivered while the attempt was open."""
 
     def matches(self, work: OpenWork | None, now: ChainTime) -> bool:
         """Return True if the on-chain attempt `work` is the same attempt as this one.
@@ -521,8 +519,6 @@ class PhaseWork(Work[OpenAttempt]):
         for slot, driver in self.drivers.items():
             if slot.execution_id == execution_id and driver.session.terms.awaits_delivery:
                 driver.put(ResultDelivered())
-                if (attempt := self.attempts.get(slot)) is not None:
-                    attempt.has_seen_delivery = True
 
     def given_up_phases(self, execution_id: ExecutionId) -> set[int]:
         """Return the execution's phases in which this node saw `PermanentError` prevent a quorum."""

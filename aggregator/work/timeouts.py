@@ -6,7 +6,8 @@ outage, the job holds it back until a quorum answers again, so that the outage d
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import structlog
@@ -19,6 +20,7 @@ from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.roll_call import RollCall
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.events.watcher import HeadAdvanced
+from hourglass.errors import ChainError
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -32,6 +34,7 @@ MAX_PENDING_UNDER_OVERLOAD = 4
 would otherwise take the capacity from the work that can still succeed.
 """
 HOLD_POLL_S = 1.0
+DELIVERY_POLL_S = 30.0
 AT_ONCE = float("-inf")
 """A `next_try` that adds nothing to a node's turn. The scheduler would delay an item that it finds unchanged."""
 
@@ -45,8 +48,10 @@ class Hold:
     terms: AttemptContext
     until: int
     """The chain time at which the timeout is sent in any case."""
-    needs_delivery: bool = False
-    """True if the operators are there, but wait for an owed call's delivery. Another attempt would only wait again."""
+    not_before: int = 0
+    """The chain time before which not even a quorum's answers end the hold."""
+    awaits_delivery: Callable[[], Awaitable[bool]] | None = None
+    """Set while the phase waits for an owed call's delivery. Returns False once that is over. Raises ChainError."""
 
 
 FindHold = Callable[[OpenAttempt], Awaitable[Hold | None]]
@@ -69,11 +74,6 @@ class MissedDeadline:
     def started(self) -> PhaseStarted:
         """The event that started the attempt."""
         return self.attempt.work.started
-
-    @property
-    def awaits_quorum(self) -> bool:
-        """True if the timeout is withheld only until a quorum answers."""
-        return self.hold is not None and (self.attempt.has_seen_delivery or not self.hold.needs_delivery)
 
 
 @dataclass(eq=False, kw_only=True)
@@ -109,15 +109,30 @@ class TimeoutWork(Work[MissedDeadline]):
         return (expired for expired in self.missed.values() if expired.hold is None)
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """Return the task that probes the operators while timeouts are withheld."""
-        return () if self.roll_call is None else (self._await_quorums(self.roll_call),)
+        """Return the tasks that probe the operators and poll for deliveries while timeouts are withheld."""
+        return (
+            () if self.roll_call is None else (self._await_quorums(self.roll_call), self._await_deliveries())
+        )
+
+    async def _await_deliveries(self) -> None:
+        while True:
+            await self._has_holds.wait()
+            await asyncio.sleep(DELIVERY_POLL_S)
+            for expired in list(self.missed.values()):
+                if (hold := expired.hold) is not None and hold.awaits_delivery is not None:
+                    with suppress(ChainError):
+                        if not await hold.awaits_delivery() and expired.hold is hold:
+                            expired.hold = replace(hold, awaits_delivery=None)
+
+    def _awaits_quorum(self, hold: Hold) -> bool:
+        return hold.awaits_delivery is None and self._chain_time >= hold.not_before
 
     async def _await_quorums(self, roll_call: RollCall) -> None:
         while True:
             held = [
                 (each.hold.terms, each.progress.since)
                 for each in self.missed.values()
-                if each.awaits_quorum and each.hold
+                if each.hold and self._awaits_quorum(each.hold)
             ]
             await roll_call.probe(held)
             self._release_holds(roll_call)
@@ -132,7 +147,9 @@ class TimeoutWork(Work[MissedDeadline]):
         for expired in self.missed.values():
             if (hold := expired.hold) is None:
                 continue
-            has_quorum = expired.awaits_quorum and roll_call.has_quorum(hold.terms, expired.progress.since)
+            has_quorum = self._awaits_quorum(hold) and roll_call.has_quorum(
+                hold.terms, expired.progress.since
+            )
             if has_quorum or self._chain_time >= hold.until:
                 expired.hold, expired.released_at = None, self.now
                 self.wakeup.set()

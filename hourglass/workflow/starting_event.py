@@ -146,7 +146,8 @@ MAX_EVENT_AGE_S = 86_400
 Operators reject an execution that starts later, unless the workflow's creator started it directly.
 """
 MAX_GUARDED_RESULT_AGE_S = 900
-"""The same limit for a result that is awaited under an upstream policy. It also applies to the workflow's creator.
+"""The same limit for a result that is awaited under an upstream policy. It also applies to the workflow's creator,
+and to retries.
 
 A consumer's `maxResultAge` counts from the downstream phase, so a schedule's owner can add this delay unnoticed.
 """
@@ -161,9 +162,14 @@ RETRY_INDEX = 2**32 - 1
 
 def max_start_delay_s(topics: tuple[bytes | None, ...], is_owed: bool = False) -> int:
     """Return the maximum delay between an event with these topics and the start of its execution."""
-    if upstream_trust_of(topics) is not None:
-        return MAX_GUARDED_RESULT_AGE_S
-    return MAX_OWED_AGE_S if is_owed else MAX_EVENT_AGE_S
+    if is_owed:
+        return MAX_OWED_AGE_S
+    return MAX_EVENT_AGE_S if upstream_trust_of(topics) is None else MAX_GUARDED_RESULT_AGE_S
+
+
+def max_retry_delay_s(topics: tuple[bytes | None, ...], life_s: int) -> int:
+    """Return the maximum delay of a retry by the owner or of half-done work, given the event's life."""
+    return MAX_OWED_AGE_S if upstream_trust_of(topics) is None else life_s
 
 
 class EventPosition(NamedTuple):

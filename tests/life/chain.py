@@ -94,6 +94,9 @@ class Chain:
             CachingBackend(copy(default_backend())),
         )
         self.ledger = MemoizingLedger(home, tuple(aggregators), auto_mine=False)
+        self._amend_head(
+            logs=(ChainLog(self.ledger.head.number, *self._describe_list(aggregators), keccak(b"")),)
+        )
         self.has_own_tables = has_own_tables
         if has_own_tables:
             set_members(self.ledger, OPERATOR_SET, first_table)
@@ -137,8 +140,11 @@ class Chain:
 
     def list_aggregators(self, addresses):
         self.change_state(aggregators=addresses)
+        self._logs.append((False, self._describe_list(addresses)))
+
+    def _describe_list(self, addresses):
         topics, data = (keccak(b"AggregatorsSet(address[])"),), abi.encode(["address[]"], [list(addresses)])
-        self._logs.append((False, (self.ledger.home.state_machine, topics, data)))
+        return self.ledger.home.state_machine, topics, data
 
     def set_models(self, changed):
         self.change_state(models={**self.state.models, **changed})

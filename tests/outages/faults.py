@@ -4,17 +4,19 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from life.call_events import changed
+from life.call_events import change_account, changed
+from life.chain import now
 from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE
 
 from hourglass import PermanentError
-from outages.actions import reboot_in_turn, stopped, without_money
+from outages.actions import reboot_in_turn, reboot_together, stopped, without_money
 
 LENGTHS_S = {"20s": 20, "100s": 100, "20m": 20 * MINUTE, "9h": 9 * HOUR, "20d": 20 * DAY}
 ANY_LENGTH = "100s", "20m", "9h", "20d"
 SEVERAL = 4
 """Three of these operators are a quorum."""
-BURST = 30
+BURST, RESTARTS = 30, 4
+CHANGE_OF_ACCOUNT_S = 4 * MINUTE
 
 
 @dataclass(frozen=True)
@@ -46,6 +48,22 @@ async def last(world, seconds):
     if seconds > HOUR and world.random.random() < 0.75:
         world.log("the aggregators restart")
         await reboot_in_turn(world, [each for each in world.aggregators if each.task is not None])
+
+
+async def last_with_restarts_of_one_aggregator(world, seconds):
+    """Let a fault last, with more restarts than a phase has attempts. The other aggregator keeps its memory."""
+    end = now() + seconds
+    for left in range(RESTARTS, 0, -1):
+        await world.sleep((end - now()) / (left + 1))
+        await reboot_together(world, world.aggregators[:1])
+    await world.until(end)
+
+
+async def last_with_new_accounts(world, seconds):
+    """Let a fault last. Towards its end, all aggregators change their accounts."""
+    await world.sleep(seconds - len(world.aggregators) * CHANGE_OF_ACCOUNT_S)
+    for number in range(len(world.aggregators)):
+        await change_account(world, number)
 
 
 # ── Operators ──
@@ -237,3 +255,30 @@ async def handlers_give_up_and_the_author_retries(world, seconds):
 @fault("20m", "9h", is_in_handler=True, is_served_by_hand=True)
 async def handlers_give_up_and_the_author_pays(world, seconds):
     await handlers_give_up_and_the_author_retries(world, seconds)
+
+
+# ── What aggregators forget, or change, during another fault ──
+
+
+@fault("9h")
+async def one_aggregator_restarts_while_the_target_is_paused(world, seconds):
+    with changed(world.service, is_paused=True):
+        await last_with_restarts_of_one_aggregator(world, seconds)
+
+
+@fault("9h")
+async def one_aggregator_restarts_while_operators_are_down(world, seconds):
+    async with stopped(world.operators):
+        await last_with_restarts_of_one_aggregator(world, seconds)
+
+
+@fault("9h")
+async def aggregators_change_accounts_while_the_bus_is_down(world, seconds):
+    with changed(world.hub, up=False):
+        await last_with_new_accounts(world, seconds)
+
+
+@fault("9h", is_in_handler=True, is_served_by_hand=True)
+async def aggregators_change_accounts_after_handlers_gave_up(world, seconds):
+    with changed(world.service, error=PermanentError):
+        await last_with_new_accounts(world, seconds)

@@ -3,6 +3,7 @@
 from functools import partial
 
 import pytest
+from life.call_events import change_account
 from life.chain import now
 from life.launch import DAY, HOUR, MINUTE
 
@@ -11,6 +12,7 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow
 from hourglass.chain.transactions.account import Account
 from hourglass.reasons import Reason
+from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.handler.http import HttpRefusedError
 from hourglass.workflow.rules import Rules
 from outages.actions import reboot_together
@@ -87,7 +89,8 @@ def approval_window():
     return flow
 
 
-def test_a_stranger_cannot_extend_a_deadline():
+@pytest.mark.parametrize("stated", [None, MissCause.OUTAGE])
+def test_a_stranger_cannot_extend_a_deadline_whatever_becomes_of_the_aggregators_list(stated):
     async def script(world):
         world.service.emit(1)
         await first_result(world)
@@ -96,10 +99,16 @@ def test_a_stranger_cannot_extend_a_deadline():
         await world.stay_awake(5 * MINUTE)
         world.awake_until = now() + 10 * MINUTE
         await world.wait_for(lambda: world.chain.ledger.head.timestamp >= deadline)
-        world.chain.ledger.send(CheckPhaseTimeout(execution.execution_id, 1), STRANGER)
+        world.chain.ledger.send(CheckPhaseTimeout(execution.execution_id, 1, cause=stated), STRANGER)
         await world.stay_awake(5 * MINUTE)
         world.service.approve(1)
         await world.sleep(HOUR)
+        assert ABANDONED in world.alerts_since()
+        if stated:
+            await change_account(world, 0)
+            world.chain.list_aggregators((*world.chain.state.aggregators, STRANGER.address))
+            await reboot_together(world, world.aggregators)
+            await world.sleep(HOUR)
         assert world.service.count(cover.pay(1)) == 0, await describe(world)
 
     play(approval_window, script)
@@ -155,6 +164,32 @@ def test_an_event_that_has_paid_by_its_authors_failure_policy_is_not_lost():
         assert ABANDONED not in world.alerts_since(), await describe(world)
 
     play(partial(optional_check, {"broken": True}), script)
+
+
+def test_an_event_whose_resume_has_made_every_call_is_not_lost():
+    bug = Bug(KeyError)
+
+    def build():
+        flow = optional_check({"broken": True})
+
+        @flow.immediate(timeout="4m", **OWED)
+        async def record(ctx: Context) -> Call:
+            bug(1)
+            return cover.approve(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        assert await world.wait_for(lambda: any(each.status.name == "FAILED" for each in world.executions))
+        bug.is_fixed = True
+        await world.sleep(HOUR)
+        await world.stay_awake(MINUTE)
+        assert world.service.calls == {cover.pay(1).data: 1, cover.approve(1).data: 1}
+        assert ABANDONED not in world.alerts_since(), await describe(world)
+        assert not await is_unhealthy(world)
+
+    play(build, script)
 
 
 def test_an_event_that_its_author_has_run_by_hand_is_not_restarted():

@@ -7,12 +7,16 @@ from life.call_events import changed
 from life.launch import BLOCK_S, DAY, HOUR, MINUTE, STALENESS_S
 from life.world import LAUNCHED_S
 
+from hourglass import Context
+from hourglass.testing.fakes.chain.consumers import MemoryConsumer
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.rules import Rules
 from outages.actions import LONG_REBOOT_S, reboot_in_turn, reboot_together, stopped, without_money
 from outages.outcomes import assert_served, assert_served_or_reported, is_unhealthy
 from outages.rig import COVER, cover, play
 from outages.workflows import answered, claims, payer, responder, two_steps
 
+READER = Address(b"\xd7" * 20)
 under_both_rules = pytest.mark.parametrize(
     "rules", [Rules.CHECKED, Rules.UNSTATED], ids=["rules 2", "no rules"]
 )
@@ -136,6 +140,31 @@ def test_an_owed_delivery_waits_20_days_for_its_target_across_restarts(rules):
         await assert_served_or_reported(world, rules, cover.pay(1), within_s=HOUR + 10 * MINUTE)
 
     play(payer, script, rules)
+
+
+@pytest.mark.parametrize("is_resumable", [True, False])
+def test_a_wait_for_a_stuck_delivery_locks_no_budget_unless_its_event_cannot_be_resumed(is_resumable):
+    def build():
+        workflow = two_steps()
+
+        @workflow.immediate(timeout="5m", deliver_to=None if is_resumable else READER)
+        async def amount(ctx: Context) -> int:
+            return 1
+
+        return workflow
+
+    async def script(world):
+        world.chain.ledger.code[READER] = MemoryConsumer()
+        with changed(world.service, is_paused=True):
+            world.service.emit(1)
+            await world.sleep(HOUR)
+            await world.stay_awake(2 * MINUTE)
+            await world.sleep(HOUR)
+            assert (world.author.account.running == 0) is is_resumable
+            assert await is_unhealthy(world)
+        await assert_served(world, cover.approve(1), cover.pay(1), within_s=2 * HOUR)
+
+    play(build, script)
 
 
 def test_a_wait_sees_its_answer_although_the_execution_starts_20_days_later():

@@ -191,7 +191,7 @@ async def open_paced_sources(
     ]
     deliveries = await open_deliveries(chain, config, only_paid=node.only_paid_deliveries)
     schedules = await open_schedules(chain, config)
-    guard = await find_guard(chain, config)
+    guard, reports = await find_guard(chain, config), await open_reports(chain, config)
     return ServiceSources(
         chain=chain,
         list_schedules=list_schedules,
@@ -201,9 +201,9 @@ async def open_paced_sources(
         list_unserved_schedules=_EventSchedules(schedules).list_all,
         schedules=schedules,
         renewals=open_renewals(chain, config),
-        initiators=EvmInitiators(chain, deliveries, schedules),
+        initiators=EvmInitiators(chain, deliveries, schedules, reports),
         deliveries=deliveries,
-        reports=await open_reports(chain, config),
+        reports=reports,
         destinations={remote.chain_id: Destination(remote.chain, remote.address) for remote in remotes},
     )
 

@@ -7,13 +7,18 @@ from typing import Protocol
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.past_consumers import NamedConsumer, to_address
-from hourglass.chain.executions.retries import VersionPhase, call_at_head, require_word
+from hourglass.chain.executions.retries import (
+    VersionPhase,
+    call_at_head,
+    find_remotely_consumed,
+    require_word,
+)
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import StartingEvent
 
 
@@ -42,6 +47,19 @@ class AccountOwners(Protocol):
         ...
 
 
+class RemoteConsumers(Protocol):
+    """A contract in which creators name their consumers on destination chains."""
+
+    @property
+    def address(self) -> Address:
+        """The contract's address."""
+        ...
+
+    async def destinations_of(self, workflow_id: WorkflowId, *later: WorkflowId) -> set[ChainId]:
+        """Return the chains on which a version, or one of these later ones, has ever had a consumer."""
+        ...
+
+
 @dataclass(frozen=True, slots=True)
 class EvmInitiators:
     """Reads facts about execution initiators from the configured contracts. Every method may raise ChainError."""
@@ -49,6 +67,7 @@ class EvmInitiators:
     chain: EvmChain
     deliveries: TrustedStarters | None = None
     schedules: AccountOwners | None = None
+    reports: RemoteConsumers | None = None
 
     async def owner_of(self, account: Address) -> Address:
         """Return a schedule's owner, or the account itself if it is not a schedule."""
@@ -95,6 +114,17 @@ class EvmInitiators:
             for phase, consumer, named_at in zip(phases, answers[::2], answers[1::2], strict=True)
             if any(named_at)
         }
+
+    async def find_remotely_consumed(self, phases: Sequence[VersionPhase]) -> list[VersionPhase]:
+        """Return those phases of one workflow's versions, latest first, that have had a consumer on another chain."""
+        if self.reports is None or not phases:
+            return []
+        versions = dict.fromkeys(version for version, _ in reversed(phases))
+        return [
+            phase
+            for chain_id in sorted(await self.reports.destinations_of(*versions))
+            for phase in await find_remotely_consumed(self.chain, self.reports.address, chain_id, phases)
+        ]
 
     async def get_execution_number(self, execution_id: ExecutionId) -> int:
         """Return the execution's sequence number."""

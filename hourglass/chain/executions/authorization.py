@@ -48,10 +48,6 @@ authorized, because operators checked each of them before they signed its result
 class Accounts(ResumeAccounts, Protocol):
     """On-chain relations between the accounts that start executions. Every method may raise ChainError."""
 
-    async def is_trusted(self, creator: Address, account: Address) -> bool:
-        """Return True if the creator has authorized the account with `Deliveries.setStarter`."""
-        ...
-
 
 @dataclass(frozen=True, slots=True)
 class UnauthorizedUpstream:

@@ -100,7 +100,7 @@ async def _find_untrusted(
     """
     for execution in executions:
         definition_hash = execution.workflow.definition_hash
-        if any(await _view(chain, policy, head, "isTrusted", definition_hash)):
+        if await is_trusted_now(chain, policy, definition_hash, head):
             continue
         period = await _read_period(chain, policy, definition_hash, head)
         since, until, earlier_until = (
@@ -111,6 +111,11 @@ async def _find_untrusted(
     return None
 
 
+async def is_trusted_now(chain: ChainState, policy: Address, definition_hash: bytes, head: Block) -> bool:
+    """Return True if the policy trusts the definition at the head. Raises ChainError."""
+    return any(await _view(chain, policy, head, "isTrusted", definition_hash))
+
+
 async def may_accept(
     chain: ChainState, policy: Address, schedule: Address, definition_hash: bytes, head: Block
 ) -> bool:
@@ -118,7 +123,7 @@ async def may_accept(
     return (
         not any(await _view(chain, policy, head, "listsStarters"))
         or any(await _view(chain, policy, head, "isStarter", str(schedule)))
-        or any(await _view(chain, policy, head, "isTrusted", definition_hash))
+        or await is_trusted_now(chain, policy, definition_hash, head)
     )
 
 

@@ -11,6 +11,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import is_marked
 from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
+from hourglass.workflow.encoding import abi
 from hourglass.workflow.execution.events import (
     LoggedEvent,
     PhaseCompleted,
@@ -20,7 +21,7 @@ from hourglass.workflow.execution.events import (
     PhaseTimedOut,
 )
 from hourglass.workflow.execution.miss_causes import MissCause, find_stated_cause
-from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex
+from hourglass.workflow.identifiers import Address, PhaseIndex
 
 RULED_OUT_ERROR = "TriggerNotMet"
 
@@ -46,9 +47,9 @@ async def read_miss_causes(
             case PhaseFailed(error=error):
                 causes[index] = MissCause.UNMET if error.startswith(RULED_OUT_ERROR) else MissCause.OUTAGE
             case PhaseTimedOut():
-                causes[index] = await read_stated_cause(chain, logged) or _assume_cause(definition, index)
+                causes[index] = await _read_cause(chain, logged, _assume_cause(definition, index))
             case PhaseSkipped() if index in started:
-                causes[index] = await read_stated_cause(chain, logged) or MissCause.UNMET
+                causes[index] = await _read_cause(chain, logged, MissCause.UNMET)
     return causes
 
 
@@ -64,29 +65,42 @@ def _assume_cause(definition: WorkflowDefinition, index: PhaseIndex) -> MissCaus
     return MissCause.UNMET if is_limited_wait else MissCause.OUTAGE
 
 
-async def read_stated_cause(chain: Chain, logged: LoggedEvent) -> MissCause | None:
-    """Return the cause that an aggregator stated in the transaction of a timeout or a skip. Raises ChainError."""
+async def _read_cause(chain: Chain, logged: LoggedEvent, assumed: MissCause) -> MissCause:
+    """Return the cause that an aggregator stated in the transaction of a timeout or a skip, or else the assumed one."""
     transaction = await chain.mined_transaction(logged.tx_hash)
     if transaction is None:
         detail = f"The RPC endpoint does not have transaction 0x{logged.tx_hash.hex()}."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)
-    cause = find_stated_cause(transaction.data)
-    if cause is None or not await _may_be_aggregator(chain, Address.parse(transaction.sender), logged.block):
-        return None
-    return cause
-
-
-async def _may_be_aggregator(chain: Chain, sender: Address, block: BlockNumber) -> bool:
-    """Return False if the sender certainly was no listed aggregator in that block.
-
-    After a change of the list, anyone's statement counts, or a change of accounts would revive what was given up.
-    """
+    stated, sender = find_stated_cause(transaction.data), Address.parse(transaction.sender)
+    if stated is None or stated is assumed:
+        return assumed
     listed = await chain.aggregators()
-    if not listed or sender in listed:
-        return True
+    # This saves a search for most timeouts. An account's later listing must not reopen a wait, though.
+    if sender in listed and assumed is not MissCause.UNMET:
+        return stated
+    listed_then = await _read_list_at(chain, logged, listed)
+    return stated if not listed_then or sender in listed_then else assumed
+
+
+async def _read_list_at(chain: Chain, logged: LoggedEvent, current: Sequence[Address]) -> Sequence[Address]:
+    """Return the aggregators that were listed when an event was logged. An empty list admits anyone."""
     topics = (load_contract("WorkflowStateMachine").event_topic("AggregatorsSet"),)
-    read = partial(chain.logs_matching, chain.state_machine, topics)
-    async for _, changes in search_in_ranges(read, block, (await chain.head()).number):
-        if changes:
-            return True
-    return False
+    read, position = (
+        partial(chain.logs_matching, chain.state_machine, topics),
+        (logged.block, logged.log_index),
+    )
+    async for _, changes in search_in_ranges(read, logged.block, (await chain.head()).number):
+        if any((change.block, change.log_index) > position for change in changes):
+            break
+    else:
+        return current
+    async for _, changes in search_in_ranges(
+        read, await chain.start_block(), logged.block, newest_first=True
+    ):
+        for change in reversed(changes):
+            if (change.block, change.log_index) < position:
+                return [Address.parse(account) for account in abi.decode(("address[]",), change.data)[0]]
+    # The state machine logs its first list when it is deployed.
+    raise ChainError(
+        Reason.ENDPOINT_LAGS, f"The endpoint lacks the aggregators' list of block {logged.block}."
+    )

@@ -13,6 +13,7 @@ from graphlib import TopologicalSorter
 from typing import NamedTuple
 
 from hourglass.chain.port import ExecutionView, PhaseView
+from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import owes_calls, returns_calls
 from hourglass.workflow.conditions.stored_waits import (
     decode_whole_condition,
@@ -50,6 +51,10 @@ class Objection:
     is_final: bool = True
     """False if it can end without the author, such as the wait for a delivery."""
     remedy: str = field(default=BY_HAND, compare=False)
+    reason: Reason = Reason.START_UNAUTHORIZED
+    """The code with which an operator refuses the execution."""
+    is_served: bool = False
+    """True if the event needs nothing from its schedule, because it was run by hand."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,15 +1,13 @@
 """Decides whether a retry may continue an event whose earlier executions have results.
 
-Operators apply these rules before they sign, so that no key can repeat an action. Aggregators, `status` and
-`workflow retry` apply them to predict the operators' verdict.
+These rules ensure that no key can repeat an action. The `objections` module applies them for every node and command.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Protocol
 
-from hourglass.chain.executions.automatic_resumes import objection_to_aggregator
-from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow, versions_back_from
 from hourglass.chain.executions.kept_authority import (
     Judges,
@@ -21,8 +19,6 @@ from hourglass.chain.executions.kept_authority import (
 )
 from hourglass.chain.executions.other_starts import (
     ScheduleOwners,
-    objection_to_followers,
-    objection_to_manual_run,
 )
 from hourglass.chain.executions.past_consumers import DeliveryRecords, PastConsumers, find_forwarders
 from hourglass.chain.executions.results import read_final_phases, read_phase_result
@@ -43,7 +39,6 @@ from hourglass.chain.executions.retries import (
     find_remotely_consumed,
     find_retried,
 )
-from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -69,6 +64,14 @@ class ResumeAccounts(DeliveryRecords, ScheduleOwners, Protocol):
         """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
         ...
 
+    async def is_trusted(self, creator: Address, account: Address) -> bool:
+        """Return True if the creator has authorized the account with `Deliveries.setStarter`."""
+        ...
+
+    async def find_remotely_consumed(self, phases: Sequence[VersionPhase]) -> Collection[VersionPhase]:
+        """Return those phases of one workflow's versions, latest first, that have had a consumer on another chain."""
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class Resume:
@@ -76,59 +79,13 @@ class Resume:
 
     plan: ResumePlan
     executions: Sequence[PastExecution]
+    guard: Address | None = None
+    """The source chain's guard."""
 
     @property
     def has_calls(self) -> bool:
         """True if an earlier execution has returned calls."""
         return any(result.has_calls for earlier in self.executions for result in earlier.list_results())
-
-
-async def objection_to_automatic_resume(
-    chain: Chain, executions: Sequence[ExecutionView], accounts: ResumeAccounts
-) -> Objection | None:
-    """Return why an aggregator must not retry an event now, or None. Raises ChainError.
-
-    `executions` are the event's executions that have results, oldest first. The event's age and its dismissal are left
-    to `find_need`. An objection to any version since the last execution's is final, because the author may have served
-    the event by hand while that version was the latest.
-    """
-    resumes, head = Resumes(chain, accounts), await chain.head()
-    own = await fetch_execution_workflow(chain, executions[-1].execution_id)
-    latest = await chain.latest_workflow(own.creator, own.definition.name) or own
-    if latest.version - own.version >= MAX_VERSIONS_SINCE_EVENT:
-        return Objection(f"The workflow has had {MAX_VERSIONS_SINCE_EVENT} versions since the execution.")
-    waiting, checked = None, list[dict[str, ResultKey]]()
-    async for version in versions_back_from(chain, latest, max(0, latest.version - own.version) + 1):
-        verdict = await resumes.judge(executions, version, RetryStart(head.timestamp, False), head)
-        objection = verdict if isinstance(verdict, Objection) else None
-        # Versions that keep the same results need only one search of the logs.
-        if isinstance(verdict, Resume) and (kept := verdict.plan.kept_keys) not in checked:
-            checked.append(kept)
-            objection = await objection_to_other_starts(chain, accounts, executions[0], verdict)
-        if objection is not None and objection.is_final:
-            return objection
-        waiting = objection if version is latest else waiting
-    return waiting
-
-
-async def objection_to_other_starts(
-    chain: Chain, accounts: ScheduleOwners, first: ExecutionView, resume: Resume
-) -> Objection | None:
-    """Object if a retry could repeat or contradict an execution that operators do not link to it. Raises ChainError.
-
-    `first` is any execution of the event by its schedule.
-    """
-    claimed, owner = decode_event_payload(first.payload), await accounts.owner_of(first.initiator)
-    if (
-        claimed is None
-        or owner == first.initiator
-        or (located := await find_starting_event(chain, claimed)) is None
-    ):
-        return None
-    workflow = resume.plan.workflow
-    return await objection_to_followers(
-        chain, accounts, resume.executions, resume.plan, owner
-    ) or await objection_to_manual_run(chain, workflow.creator, workflow.definition.name, owner, *located)
 
 
 @dataclass(slots=True)
@@ -146,21 +103,23 @@ class Resumes:
     def __post_init__(self) -> None:
         self._consumers = PastConsumers(self.chain, self.accounts)
 
-    async def judge(
+    async def plan(
         self,
         executions: Sequence[ExecutionView],
         version: RegisteredWorkflow,
         start: RetryStart,
         head: Block,
     ) -> Resume | Objection:
-        """Return what a retry keeps, or why it must not run.
+        """Return what a retry keeps, or why no plan exists.
 
         Args:
-            executions: The executions that the retry follows, oldest first.
+            executions: The executions with results that the retry follows, oldest first.
             version: The retry's version.
-            start: The retry's start. Whoever is not the schedule's owner must be a listed aggregator.
+            start: The retry's start.
             head: The latest block.
         """
+        if not executions:
+            return Resume(ResumePlan(version), ())
         for execution in () if self.may_cancel else executions:
             if execution.status is ExecutionStatus.RUNNING:
                 return Objection(
@@ -168,14 +127,13 @@ class Resumes:
                 )
         if version.version > MAX_VERSIONS:
             return Objection(f"No version after {MAX_VERSIONS} continues an execution.")
-        guard = await read_guard(self.chain, self.accounts.deliveries_address, head)
-        resume = await self._find_plan(executions, version, start, guard, head)
-        if isinstance(resume, Objection):
-            return resume
-        if not start.is_by_owner and (
-            objection := objection_to_aggregator(resume.executions, resume.plan, start.time)
-        ):
-            return objection
+        return await self._find_plan(executions, version, start, head)
+
+    async def object_to_results(self, resume: Resume, head: Block) -> Objection | None:
+        """Object if the source chain's consumers could act twice, or would reject or still await an earlier result."""
+        if not resume.executions:
+            return None
+        version = resume.plan.workflow
         versions = [earlier async for earlier in versions_back_from(self.chain, version, MAX_VERSIONS)]
         places = list_places(resume.executions, versions, resume.plan)
         # Any consumer may act on what is decided from a kept result.
@@ -185,10 +143,10 @@ class Resumes:
         if objection := await self._object_to_consumers(resume.plan, places, by_id, consumers):
             return objection
         objections = [
-            await self._object_to_sources(resume.plan, by_id, consumers, guard, head),
+            await self._object_to_sources(resume.plan, by_id, consumers, resume.guard, head),
             await self._object_to_undelivered(resume.plan, head),
         ]
-        return max(filter(None, objections), key=lambda objection: objection.is_final, default=resume)
+        return max(filter(None, objections), key=lambda objection: objection.is_final, default=None)
 
     async def find_sources(self, retry: ExecutionView, head: Block) -> Sequence[PastExecution] | Objection:
         """Return the executions from which a retry keeps results."""
@@ -196,8 +154,7 @@ class Resumes:
             await find_retried(self.chain, retry.payload),
             await fetch_execution_workflow(self.chain, retry.execution_id),
         )
-        guard = await read_guard(self.chain, self.accounts.deliveries_address, head)
-        resume = await self._find_plan(executions[::-1], version, await self._read_start(retry), guard, head)
+        resume = await self._find_plan(executions[::-1], version, await self._read_start(retry), head)
         return resume if isinstance(resume, Objection) else resume.plan.list_sources()
 
     async def _find_plan(
@@ -205,16 +162,16 @@ class Resumes:
         views: Sequence[ExecutionView],
         version: RegisteredWorkflow,
         start: RetryStart,
-        guard: Address | None,
         head: Block,
     ) -> Resume | Objection:
+        guard = await read_guard(self.chain, self.accounts.deliveries_address, head)
         resumed_at = 0 if guard is None else await read_resumed_at(self.chain, guard, head)
         ends = tuple((view.execution_id, view.status, view.resolved) for view in views)
         key = ends, start, version.workflow_id, version.definition_hash, resumed_at
         if (resume := self._plans.get(key)) is None:
             resume = await self._read_plan(views, version, start, resumed_at, head)
             self._plans.put_most_recent(key, resume)
-        return resume
+        return resume if isinstance(resume, Objection) else replace(resume, guard=guard)
 
     async def _read_plan(
         self,
@@ -368,14 +325,31 @@ async def objection_on_destination(
 ) -> Objection | None:
     """Return why a destination chain must get no result of the retry that follows these executions, or None.
 
-    Its consumers cannot be read from here, so only a phase that returns calls may have had one. Raises ChainError.
+    Raises ChainError.
     """
     past = [await read_past_execution(chain, view) for view in executions]
-    versions = [version async for version in versions_back_from(chain, past[-1].workflow, MAX_VERSIONS)]
-    is_calls = _recognize_calls(past)
-    places = {phase: result for phase, result in list_places(past, versions) if not is_calls(result)}
-    consumed = await find_remotely_consumed(chain, reports, chain_id, list(places)) if places else None
-    return None if consumed is None else _consumed_objection(places[consumed])
+    return await objection_to_remote_consumers(
+        chain, past, partial(find_remotely_consumed, chain, reports, chain_id)
+    )
+
+
+async def objection_to_remote_consumers(
+    chain: Chain,
+    executions: Sequence[PastExecution],
+    find_consumed: Callable[[Sequence[VersionPhase]], Awaitable[Collection[VersionPhase]]],
+) -> Objection | None:
+    """Object if a value has had a consumer on a destination chain. Raises ChainError.
+
+    Those consumers cannot be read from here, so only a phase that returns calls may have had one.
+    """
+    if not executions:
+        return None
+    versions = [version async for version in versions_back_from(chain, executions[-1].workflow, MAX_VERSIONS)]
+    is_calls = _recognize_calls(executions)
+    places = {phase: result for phase, result in list_places(executions, versions) if not is_calls(result)}
+    latest_first = [phase for phase in _list_phases(versions) if phase in places]
+    consumed = await find_consumed(latest_first) if places else ()
+    return next((_consumed_objection(places[phase]) for phase in consumed), None)
 
 
 def _list_phases(versions: Iterable[RegisteredWorkflow]) -> list[VersionPhase]:

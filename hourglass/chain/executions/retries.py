@@ -32,6 +32,7 @@ from hourglass.workflow.starting_event import (
     EventPosition,
     StartingEvent,
     decode_event_payload,
+    max_retry_delay_s,
     max_start_delay_s,
 )
 
@@ -113,7 +114,7 @@ async def was_start_paid(chain: Chain, execution: ExecutionView, event: Starting
 
 async def objection_to_age(
     chain: Chain,
-    first: ExecutionView,
+    first: ExecutionView | None,
     event: StartingEvent,
     event_time: int,
     start: RetryStart,
@@ -128,13 +129,14 @@ async def objection_to_age(
     release, a definition does not show whether the code has changed.
     """
     age_s = start.time - event_time
-    if age_s > (limit_s := max_start_delay_s(event.topics, is_owed=True)):
+    if age_s <= max_start_delay_s(event.topics):
+        return ""
+    life_s = await read_event_life_s(chain, version, event.topics, event_time)
+    if age_s > (limit_s := max_retry_delay_s(event.topics, life_s)):
         return f"The event is {age_s} s old; the limit is {limit_s} s."
-    if is_half_done or age_s <= max_start_delay_s(event.topics):
+    if is_half_done or age_s <= life_s:
         return ""
-    if age_s <= (life_s := await read_event_life_s(chain, version, event.topics, event_time)):
-        return ""
-    if not start.is_by_owner:
+    if not start.is_by_owner or first is None:
         return f"The event is {age_s} s old; for an aggregator, the limit is {life_s} s."
     known = {old.definition_hash for old in await versions_up_to(chain, first)}
     if release_of(version.definition) and version.definition_hash in known:
@@ -150,16 +152,17 @@ async def completed_phases(chain: Chain, execution: ExecutionView) -> dict[Phase
 
 async def find_remotely_consumed(
     chain: Chain, reports: Address, chain_id: int, phases: Sequence[VersionPhase]
-) -> VersionPhase | None:
-    """Return a phase that has ever had a consumer on a destination chain, or None. Raises ChainError.
+) -> list[VersionPhase]:
+    """Return the phases that have ever had a consumer on a destination chain. Raises ChainError.
 
     A removal keeps `namedAt`. An answer holds for only one block, because a consumer can be set at any time.
     """
     data = [load_contract("Reports").encode_call("consumerOf", *place, chain_id) for place in phases]
-    for phase, answer in zip(phases, await call_at_head(chain, reports, data), strict=True):
-        if answer[NAMED_AT_WORD * WORD_BYTES :][:WORD_BYTES] != bytes(WORD_BYTES):
-            return phase
-    return None
+    return [
+        phase
+        for phase, answer in zip(phases, await call_at_head(chain, reports, data), strict=True)
+        if answer[NAMED_AT_WORD * WORD_BYTES :][:WORD_BYTES] != bytes(WORD_BYTES)
+    ]
 
 
 async def call_at_head(chain: Chain, address: Address, calls: Sequence[bytes]) -> list[bytes]:

@@ -133,8 +133,8 @@ async def open_contracts(
     mailbox = await open_mailbox(chain, config.chain)
     deliveries = await open_deliveries(chain, config.chain, only_paid=config.only_paid_deliveries)
     schedules = await open_schedules(chain, config.chain)
-    initiators = EvmInitiators(chain, deliveries, schedules)
     reports = await open_reports(chain, config.chain)
+    initiators = EvmInitiators(chain, deliveries, schedules, reports)
     committed_at = None if config.judge is None else Judge(chain, Address.parse(config.judge)).committed_at
     guard = await find_guard(chain, config.chain)
     _share_reads(chain, guard, config.chain)

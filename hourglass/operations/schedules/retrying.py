@@ -5,21 +5,18 @@ from collections.abc import Iterator, Sequence
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.initiators import EvmInitiators
-from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.objections import NextExecution, Objections
 from hourglass.chain.executions.resume_plan import BY_HAND, Objection, ResumePlan, RetryStart
 from hourglass.chain.executions.resuming import (
     Resume,
-    Resumes,
-    objection_on_destination,
-    objection_to_other_starts,
+    read_past_execution,
 )
 from hourglass.chain.executions.retries import (
     MAX_RETRIES,
     as_retry_of,
     completed_phases,
     find_first_execution,
-    objection_to_age,
     trace_retries,
     versions_up_to,
 )
@@ -27,7 +24,7 @@ from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.port import ExecutionView
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.delivery.contracts.reports import EvmReports, open_reports
 from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.operations.progress import Progress
@@ -60,21 +57,29 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     version = await fetch_execution_workflow(chain, failed.execution_id)
     latest = await chain.latest_workflow(version.creator, version.definition.name) or version
     has_results = bool(await completed_phases(chain, failed))
-    accounts = EvmInitiators(chain, await open_deliveries(chain, account.network.chain), account.schedules)
-    resume = await _judge(account, accounts, executions if has_results else executions[:-1], latest)
-    if objection := await objection_to_other_starts(chain, accounts, executions[0], resume):
-        raise _refusal(objection.detail, objection.remedy)
+    deliveries, reports = (
+        await open_deliveries(chain, account.network.chain),
+        await open_reports(chain, account.network.chain),
+    )
+    objections = Objections(
+        chain, EvmInitiators(chain, deliveries, account.schedules, reports), may_cancel=True
+    )
     is_running = failed.status is ExecutionStatus.RUNNING
     wait = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
     try:
-        event = await _require_event(account, failed, resume)
-        await _require_not_dismissed(accounts, latest, event)
+        event, resume = await judge_retry(
+            account, objections, failed, executions if has_results else executions[:-1], latest
+        )
     except ConfigError as error:
         if is_running:  # no remedy may start a second execution beside this one
             error.advice = f"It is still running, and can act. {wait}"
         raise
+    if isinstance(resume, Objection):
+        raise _refusal(resume.detail, resume.remedy)
     if is_running:
         raise _refusal(f"Execution {label} of the event is still running.", wait)
+    if reports is not None and resume.plan.kept:
+        await _warn_of_destinations(account, reports, failed)
     for line in describe_plan(resume.plan, failed.as_of):
         account.progress.note(line)
     if has_results:
@@ -106,46 +111,12 @@ def describe_plan(plan: ResumePlan, now: int) -> Iterator[str]:
         yield f"  {phase.name}: {fate}"
 
 
-async def _judge(
-    account: ScheduleAccount,
-    accounts: EvmInitiators,
-    executions: Sequence[ExecutionView],
-    latest: RegisteredWorkflow,
-) -> Resume:
-    """Return what operators would keep from these executions with results. Raises ConfigError if they would refuse."""
-    if not executions:
-        return Resume(ResumePlan(latest), ())
-    head = await account.chain.head()
-    resumes = Resumes(account.chain, accounts, may_cancel=True)
-    resume = await resumes.judge(executions, latest, RetryStart(head.timestamp, is_by_owner=True), head)
-    if isinstance(resume, Objection):
-        raise _refusal(resume.detail, resume.remedy)
-    if reports := await open_reports(account.chain, account.network.chain):
-        versions = (
-            version.workflow_id for version in reversed(await versions_up_to(account.chain, executions[-1]))
-        )
-        for chain_id in await reports.destinations_of(*versions):
-            if objection := await objection_on_destination(
-                account.chain, executions, reports.address, chain_id
-            ):
-                raise _refusal(objection.detail, objection.remedy)
-            if resume.plan.kept:
-                account.progress.warn(
-                    f"Earlier results are kept, so only operators that list chain {chain_id} in their "
-                    "`chains` setting sign this retry's reports for it."
-                )
-    return resume
-
-
-async def _require_not_dismissed(
-    accounts: EvmInitiators, workflow: RegisteredWorkflow, event: StartingEvent
-) -> None:
-    dismissal = dismissal_address(workflow.definition.name, event.transaction_hash, event.index)
-    if await accounts.is_trusted(workflow.creator, dismissal):
-        raise _refusal(
-            "The workflow's creator has dismissed its event.",
-            "If nobody has served the event by hand, lift the dismissal as the creator with `hourglass admin "
-            f"remove-starter {dismissal}`, and retry. Aggregators may then run the event by themselves.",
+async def _warn_of_destinations(account: ScheduleAccount, reports: EvmReports, failed: ExecutionView) -> None:
+    versions = (version.workflow_id for version in reversed(await versions_up_to(account.chain, failed)))
+    for chain_id in await reports.destinations_of(*versions):
+        account.progress.warn(
+            f"Earlier results are kept, so only operators that list chain {chain_id} in their "
+            "`chains` setting sign this retry's reports for it."
         )
 
 
@@ -182,18 +153,28 @@ async def _search_start(chain: EvmChain, execution: ExecutionView) -> ChainTime:
     return min(execution.started_at, located[1].time) if located else execution.started_at
 
 
-async def _require_event(account: ScheduleAccount, failed: ExecutionView, resume: Resume) -> StartingEvent:
-    """Return the execution's event with all its data, if the account's schedule can start it again."""
+async def judge_retry(
+    account: ScheduleAccount,
+    objections: Objections,
+    failed: ExecutionView,
+    earlier: Sequence[ExecutionView],
+    latest: RegisteredWorkflow,
+) -> tuple[StartingEvent, Resume | Objection]:
+    """Return the event with all its data, and what a retry keeps or the objection to it.
+
+    `earlier` are the event's executions with results. Raises ConfigError if the schedule cannot start the event again.
+    """
     chain, schedule = account.chain, failed.initiator
-    version = await fetch_execution_workflow(chain, failed.execution_id)
-    name, claimed = version.definition.name, decode_event_payload(failed.payload)
+    name, claimed = latest.definition.name, decode_event_payload(failed.payload)
     event, retried = (None, []) if claimed is None else await trace_retries(chain, claimed)
     root = retried[-1] if retried else failed
     command = f"hourglass workflow execute {name} --input 0x{root.payload.hex()}"
     by_hand = f"To start an unrelated execution, run `{command}`. Its results start other workflows again."
-    if resume.has_calls:
+    past = [await read_past_execution(chain, view) for view in earlier]
+    has_calls = any(result.has_calls for execution in past for result in execution.list_results())
+    if has_calls:
         by_hand = BY_HAND  # another execution would repeat the calls
-    if (owner := await account.schedules.owner_of(schedule)) == schedule:
+    if (owner := await objections.accounts.owner_of(schedule)) == schedule:
         if event is not None:
             by_hand = "A schedule may have run the same event, so retry that schedule's execution."
         raise _refusal(f"It was started by {schedule}, which is not one of the network's schedules.", by_hand)
@@ -210,24 +191,24 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView, resume
         raise _refusal(
             "Its event is not on the chain.", "Nothing to do, unless the RPC endpoint has pruned it."
         )
-    if not resume.has_calls:
+    if not has_calls:
         by_hand += " A trust policy that lists starters must list your account first."
         if upstream_trust_of(event.topics) is not None:
             by_hand = "An upstream policy guards its event, so run the upstream workflow again."
     first = await find_first_execution(chain, root, *located)
-    start = RetryStart(failed.as_of + 1, is_by_owner=True)  # The retry starts in a later second.
-    plan = resume.plan
-    if objection := await objection_to_age(
-        chain, first, event, located[1].time, start, plan.workflow, is_half_done=bool(plan.kept)
-    ):
-        raise _refusal(objection, by_hand)
-    if len(resume.executions) > MAX_RETRIES:
+    start = RetryStart((await chain.head()).timestamp, is_by_owner=True)
+    resume = await objections.judge(NextExecution(schedule, *located, latest, start, earlier, first))
+    if isinstance(resume, Objection):
+        if resume.reason is Reason.EVENT_TOO_OLD:
+            raise _refusal(resume.detail, by_hand)
+        return located[0], resume
+    if len(earlier) > MAX_RETRIES:
         raise _refusal(f"Its event has had {MAX_RETRIES} retries, which is the limit.", by_hand)
     if not (await account.schedules.limits(schedule)).runs:
         raise _refusal(f"Its schedule {schedule} has ended or was replaced.", by_hand)
     if await account.schedules.minimum_event_value(schedule) is None:
         raise _refusal(f"Its schedule {schedule} is of the first release, which restarts nothing.", by_hand)
-    return located[0]
+    return located[0], resume
 
 
 def _refusal(detail: str, remedy: str) -> ConfigError:

@@ -200,6 +200,7 @@ async def open_service_reader(chain: EvmChain, network: NetworkConfig) -> AsyncI
             )
             destinations[remote.chain_id] = Destination(remote.chain, remote.address)
             tables[remote.chain_id] = remote.read_table
+        reports = await open_reports(chain, network.chain)
         sources = ServiceSources(
             chain=chain,
             list_schedules=listing.list_all,
@@ -208,9 +209,9 @@ async def open_service_reader(chain: EvmChain, network: NetworkConfig) -> AsyncI
             tables=tables,
             schedules=schedules,
             renewals=open_renewals(chain, network.chain),
-            initiators=EvmInitiators(chain, deliveries, schedules),
+            initiators=EvmInitiators(chain, deliveries, schedules, reports),
             deliveries=deliveries,
-            reports=await open_reports(chain, network.chain),
+            reports=reports,
             destinations=destinations,
             read_presence=partial(_read_presence, chain, network),
             find_faults=FaultFinder(partial(download_bundle, network)).find,

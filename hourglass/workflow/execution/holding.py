@@ -4,15 +4,18 @@ While the timeout is withheld, the next attempt does not start, so an outage of 
 """
 
 from hourglass.workflow.call_marks import is_marked, owes_calls
-from hourglass.workflow.conditions.stored_waits import wait_of
+from hourglass.workflow.conditions.stored_waits import is_open_ended_wait, wait_of
 from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseStarted
+from hourglass.workflow.execution.recovery import LONGEST_WAIT_S
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     MAX_OWED_AGE_S,
     decode_event_payload,
     upstream_trust_of,
 )
+
+FIRST_SPACING_S = 3_600
 
 
 def may_hold(
@@ -23,7 +26,7 @@ def may_hold(
     if phase.is_stream:
         return False  # It is renewed by other rules.
     # A policy's short limit on an upstream result's age protects consumers, and a hold would extend it.
-    if event is not None and upstream_trust_of(event.topics) is not None:
+    if event is not None and upstream_trust_of(event.topics) is not None and not owes_calls(definition):
         return False
     if phase.fallback is not None:
         fallback = definition.phases[phase.fallback]
@@ -38,6 +41,24 @@ def may_hold(
     ends_execution = is_last and phase.options.on_failure is FailurePolicy.FAIL_EXECUTION
     # A late attempt would decide on earlier results that have gone stale. A resumed execution observes them afresh.
     return not has_results or (ends_execution and is_marked(definition))
+
+
+def earliest_timeout(definition: WorkflowDefinition, attempt: PhaseStarted) -> int:
+    """Return the chain time before which an outage's timeout is withheld, for an execution that gets no successor.
+
+    The probe does not show every outage, such as that of an API. An event outlasts those with further executions, but
+    the owed calls of a timer or an account have only their attempts. The second attempt follows at once, because most
+    outages have ended when the probe is answered.
+    """
+    phase = definition.phases[attempt.phase_index]
+    has_window = wait_of(phase) is not None and not is_open_ended_wait(phase)
+    if (
+        has_window
+        or not owes_calls(definition)
+        or not 1 < attempt.attempt < phase.options.effective_max_attempts
+    ):
+        return 0
+    return attempt.deadline + min(FIRST_SPACING_S << (attempt.attempt - 2), LONGEST_WAIT_S)
 
 
 def hold_until(definition: WorkflowDefinition, attempt: PhaseStarted, execution_started_at: int) -> int:

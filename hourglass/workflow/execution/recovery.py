@@ -4,8 +4,8 @@ Aggregators act on it, and `status` reports it. It depends only on the chain, so
 an event that it has given up stays given up until its author acts.
 """
 
-from collections.abc import Mapping, Sequence, Set
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, replace
 from enum import Enum
 
 from hourglass.reasons import Reason
@@ -14,13 +14,15 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.starting_event import decode_event_payload, max_start_delay_s
+from hourglass.workflow.starting_event import decode_event_payload, max_retry_delay_s
 
 MAX_FAILED_EXECUTIONS = 3
 """The executions of one event that may end in a handler's failure. Those that an outage ends do not count."""
-MAX_AUTOMATIC_RESUMES = 28
+MAX_AUTOMATIC_RESUMES = 29
 """Enough for the failures, and for outages until the longest life of an event is over."""
 FIRST_WAIT_S, LONGEST_WAIT_S = 60, 2 * 86_400
+MINING_MARGIN_S = 1_800
+"""Time allowed for a start transaction to wait in the mempool, up to a third of the event's life."""
 WORST_FIRST = MissCause.PERMANENT, MissCause.FAILURE, MissCause.UNMET, MissCause.OUTAGE
 
 
@@ -49,6 +51,8 @@ class EventRun:
     """The phases that have a consumer on any chain. They matter only if `causes` is not empty."""
     is_sponsored: bool = True
     """False if a third party started it. Operators may rightly have refused it, so its failure does not count."""
+    acted_before: Set[str] = frozenset()
+    """The phases that have had an effect in earlier executions. A retry keeps their calls as empty results."""
 
     @property
     def results(self) -> dict[PhaseIndex, bytes]:
@@ -101,7 +105,7 @@ class Need:
 
 def find_need(event: EventFacts, now: int) -> Need:
     """Return what an event needs at a chain time."""
-    heeded = [run for run in event.runs if not _is_refused(run, event.time)]
+    heeded = _add_earlier_effects(run for run in event.runs if not _is_refused(run, event.time))
     latest = heeded[-1] if heeded else None
     if latest is not None and latest.state.status is ExecutionStatus.RUNNING:
         return Need(Step.WAIT)
@@ -129,6 +133,20 @@ def find_need(event: EventFacts, now: int) -> Need:
     return need
 
 
+def _add_earlier_effects(runs: Iterable[EventRun]) -> list[EventRun]:
+    linked, acted = list[EventRun](), frozenset[str]()
+    for run in runs:
+        linked.append(replace(run, acted_before=acted))
+        definition, own = run.definition, {index for index in run.effects if run.results.get(index)}
+        # A fallback's result is kept under the name of its phase.
+        acted |= {
+            phase.name
+            for index, phase in enumerate(definition.phases)
+            if own.intersection(definition.fallback_chain(PhaseIndex(index)))
+        }
+    return linked
+
+
 def _is_refused(run: EventRun, event_time: int) -> bool:
     """Return True for an execution that anyone can start and operators refuse: an early one, or a stranger's retry."""
     claimed = decode_event_payload(run.state.payload)
@@ -151,7 +169,11 @@ def find_missed_phases(run: EventRun) -> list[PhaseIndex]:
         return missed
     # Without a consumer, whoever reads the execution most likely reads its last phase.
     effects = run.effects or {PhaseIndex(len(phases) - 1)}
-    acted = {index for index in run.effects if run.results.get(index)}
+    acted = {
+        index
+        for index, result in run.results.items()
+        if (result and index in run.effects) or phases[index].name in run.acted_before
+    }
     # A phase that acted without the missed one did so by its author's failure policy, and that decision stands.
     return [
         index
@@ -214,9 +236,18 @@ def _after_miss(event: EventFacts, runs: Sequence[EventRun]) -> Need:
     wait_s = wait_after_outages_s(len(runs) - failures) if is_outage else wait_after_failures_s(failures)
     # An execution that has acted must be finished, even if it owes nothing: a freeze needs its release.
     has_acted = any(is_marked(earlier.definition) and earlier.has_calls for earlier in runs)
-    life_s = max_start_delay_s(event.topics, is_owed=True) if has_acted else event.life_s
+    life_s = max_retry_delay_s(event.topics, event.life_s) if has_acted else event.life_s
     step = Step.RESUME if run.results else Step.RESTART
-    return Need(step, reason, detail, cause, run.started_at + wait_s, event.time + life_s)
+    not_before, not_after = run.started_at + wait_s, event.time + life_s
+    # The wait must not pass over the end of the event's life.
+    if run.started_at < (last_try_at := not_after - 2 * mining_margin_s(life_s)):
+        not_before = min(not_before, last_try_at)
+    return Need(step, reason, detail, cause, not_before, not_after)
+
+
+def mining_margin_s(life_s: int) -> int:
+    """Return how long before the end of an event's life aggregators stop starting it."""
+    return min(MINING_MARGIN_S, life_s // 3)
 
 
 def wait_after_failures_s(failures: int) -> int:

@@ -52,7 +52,7 @@ def _find_predecessors(definition: WorkflowDefinition, index: PhaseIndex) -> set
 
 
 def _describe(other: Phase[Any], *, follows: bool) -> str:
-    # `Workflow.after` is no remedy: it does not wait for the delivery, and a policy limits its retries to 15 minutes.
+    # `Workflow.after` is no remedy: it does not wait for the delivery.
     trigger = f"an event that the delivery of {other.name!r} emits" if follows else "the same trigger"
     return (
         f"Its call is owed, but {other.name!r} {'delivers' if follows else 'can deliver'} a value first. If this phase "

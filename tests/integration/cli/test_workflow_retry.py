@@ -62,6 +62,7 @@ from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.deployment import DEPLOY_GAS, DeploymentScript
@@ -219,6 +220,10 @@ async def test_a_consumer_on_a_destination_chain_rules_out_a_retry(author: Autho
     failed = await insurer.fail(await insurer.start(event), RAINFALL)
     await set_consumer(RAIN, 8_453, ZERO_ADDRESS)
     assert "phase 'rain'" in await author.refusal(failed)
+    accounts = replace(insurer.accounts, reports=EvmReports(chain, address))
+    phases = [(insurer.version, RAIN), (insurer.version, PAY)]
+    for _ in range(2):  # The second search continues the first.
+        assert await accounts.find_remotely_consumed(phases) == phases[:1]
 
     # The creator's key bypasses the command and registers no consumer, so operators must refuse the report.
     await insurer.register(cover())
@@ -494,6 +499,21 @@ async def test_no_chain_acts_on_kept_results_after_ignore_earlier(newcomer, rule
     await service.release(claims(timeout="2m"))
     await office.run(await newcomer.retry(failed))
     assert await service.count_calls() == 2
+
+
+async def test_a_delayed_execution_leaves_its_owed_calls_to_a_resume_once_its_version_has_retired(
+    newcomer, rules_2
+):
+    day_long = claims(timeout="1d")
+    service, insurer = await Service.deploy(newcomer, day_long.compile()), newcomer.insurer
+    await (office := service.office).publish(day_long)
+    delayed = await insurer.start(event := await insurer.emit())
+    await service.release(claims())
+    assert list(await office.run(delayed)) == ["rain"]
+    assert office.refusals["pay"] == Reason.VERSION_NOT_TRUSTED.code
+    assert await predict(office, delayed) is None
+    await office.run(await insurer.retry(delayed, event, AGGREGATOR))
+    assert (office.effects, await service.count_calls()) == ({"pay": 1, "close": 1}, 2)
 
 
 async def test_a_resume_stays_valid_after_its_aggregator_has_changed_its_account(newcomer, rules_2):

@@ -22,8 +22,8 @@ from hourglass.certificate.slots import phase_slot
 from hourglass.chain.calls import CallContract, CheckPhaseTimeout
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.chain.executions.objections import objection_to_automatic_resume
 from hourglass.chain.executions.results import dependency_results, read_open_attempt
-from hourglass.chain.executions.resuming import objection_to_automatic_resume
 from hourglass.chain.executions.retries import find_retried
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal

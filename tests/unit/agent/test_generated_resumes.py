@@ -20,7 +20,7 @@ from support.chain.resumes import (
 from support.chain.retries import UNLISTED
 
 from hourglass import Workflow, delivered, not_
-from hourglass.chain.executions.resuming import objection_to_automatic_resume
+from hourglass.chain.executions.objections import objection_to_automatic_resume
 from hourglass.errors import DefinitionError
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.rules import Rules, current_rules

@@ -173,6 +173,18 @@ async def test_the_end_of_a_wait_is_kept_unless_a_fix_changes_that_wait(office, 
     assert set(await office.insurer.kept(await office.insurer.retry(failed, event, starter))) == kept
 
 
+@pytest.mark.parametrize(("fix", "is_obstacle"), [({"timeout": "2m"}, False), ({"window": "6m"}, True)])
+async def test_after_a_call_only_the_owner_resumes_with_another_window(office, fix, is_obstacle):
+    def build(**fix):
+        flow = approval_or_lapse(OWED, **fix)
+        flow.immediate(name="freeze", **OWED)(calling("freeze"))
+        return flow
+
+    failed, _ = await break_off(office, build(), "pay_wait")
+    await office.publish(build(**fix))
+    assert (await predict(office, failed) is not None) is is_obstacle
+
+
 async def test_only_the_owner_makes_an_expiring_call_on_the_end_of_a_wait_that_is_long_past(office):
     await office.publish(approval_or_lapse())
     failed = await office.insurer.start(event := await office.insurer.emit())

@@ -14,9 +14,10 @@ from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, Ret
 from aggregator.sources.port import OpenWork
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.roll_call import PRESENT_S, PROBE_INTERVAL_S, RollCall
-from aggregator.work.timeouts import Hold, TimeoutWork
+from aggregator.work.timeouts import DELIVERY_POLL_S, Hold, TimeoutWork
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.port import Block
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.state import PhaseStatus
@@ -27,9 +28,9 @@ SLOT, HOLD_S, SOON_S = samples.OBSERVATION_SLOT, 86_400, PROBE_INTERVAL_S + 3
 
 
 @asynccontextmanager
-async def missed_deadline(needs_delivery=False, latest_table=None):
+async def missed_deadline(needs_delivery=False, not_before=0, latest_table=None):
     """Run the job for one held attempt. `online` maps an operator's number to the reason with which it answers."""
-    scene = SimpleNamespace(online={}, sent=[], answers=0)
+    scene = SimpleNamespace(online={}, sent=[], answers=0, is_delivered=False)
 
     async def publish(_subject, data):
         probe = decode(data)
@@ -45,8 +46,18 @@ async def missed_deadline(needs_delivery=False, latest_table=None):
         scene.sent.append(call)
         work.missed.clear()
 
+    async def awaits_delivery():
+        if isinstance(scene.is_delivered, Exception):
+            raise scene.is_delivered
+        return not scene.is_delivered
+
     async def find_hold(_attempt):
-        return Hold(session().terms, samples.DEADLINE + HOLD_S, needs_delivery)
+        return Hold(
+            session().terms,
+            samples.DEADLINE + HOLD_S,
+            not_before,
+            awaits_delivery if needs_delivery else None,
+        )
 
     async def read_latest_table(_operator_set):
         return latest_table
@@ -128,7 +139,21 @@ async def test_a_wait_for_an_owed_delivery_is_held_without_probes_until_one_come
         scene.online = back(0, 1, 2, 3, 4)
         await asyncio.sleep(3_600)
         assert (scene.sent, scene.answers) == ([], 0)
-        scene.attempt.has_seen_delivery = True
+        scene.is_delivered = ChainError(Reason.CHAIN_UNREACHABLE)
+        await asyncio.sleep(600)
+        assert scene.sent == []
+        scene.is_delivered = True
+        await asyncio.sleep(DELIVERY_POLL_S + SOON_S)
+    assert len(scene.sent) == 1
+
+
+@on_virtual_time
+async def test_a_spaced_attempt_is_held_although_a_quorum_answers():
+    async with missed_deadline(not_before=samples.DEADLINE + 3_600) as scene:
+        scene.online = back(0, 1, 2, 3, 4)
+        await asyncio.sleep(SOON_S)
+        assert scene.sent == []
+        scene.mine(3_600)
         await asyncio.sleep(SOON_S)
     assert len(scene.sent) == 1
 

@@ -20,10 +20,10 @@ from hourglass.chain.events.followed_blocks import FollowedBlocks
 from hourglass.chain.events.past_events import FIRST_BLOCKS
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.event_starts import MINING_MARGIN_S
 from hourglass.extensions.schedules.contracts.port import CATCH_UP_S
 from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.execution.recovery import MINING_MARGIN_S
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 from hourglass.workflow.starting_event import MAX_EVENT_AGE_S
 

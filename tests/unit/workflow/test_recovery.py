@@ -11,7 +11,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted
-from hourglass.workflow.execution.holding import hold_until, may_hold
+from hourglass.workflow.execution.holding import earliest_timeout, hold_until, may_hold
 from hourglass.workflow.execution.miss_causes import MissCause, find_stated_cause
 from hourglass.workflow.execution.recovery import EventFacts, EventRun, Step, find_need
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
@@ -21,6 +21,7 @@ from hourglass.workflow.starting_event import (
     RETRY_INDEX,
     StartingEvent,
     encode_event_payload,
+    max_start_delay_s,
 )
 
 DAY, MONTH, TIME = 86_400, 30 * 86_400, 1_000
@@ -103,17 +104,17 @@ def test_three_failures_lose_an_event_however_many_outages_lie_between():
     assert need(failed, *outages, failed, *outages, failed).step is Step.LOST
 
 
-@pytest.mark.parametrize(("life_s", "most"), [(DAY, 11), (MONTH, 26)])
-def test_endless_outages_cost_a_bounded_number_of_executions(life_s, most):
+@pytest.mark.parametrize(("life_s", "most"), [(DAY, 12), (MONTH, 27)])
+def test_endless_outages_cost_a_bounded_number_of_executions_of_which_the_last_ends_the_life(life_s, most):
     runs = [run(OWING, OUTAGE)]
     while (found := need(*runs, life_s=life_s)).not_before <= found.not_after:
         runs.append(run(OWING, OUTAGE, at=found.not_before))
-    assert len(runs) == most
+    assert (len(runs), runs[-1].started_at) == (most, TIME + life_s - 3_600)
 
 
 def test_aggregators_have_enough_resumes_for_a_month_of_outages_and_two_failures():
     partial = run(OWING, b"rain", OUTAGE)
-    assert next(number for number in count(1) if need(*[partial] * number).step is Step.LOST) == 26 + 3
+    assert next(number for number in count(1) if need(*[partial] * number).step is Step.LOST) == 27 + 3
 
 
 def test_an_event_is_lost_only_after_the_last_second_in_which_anyone_could_start_it():
@@ -152,6 +153,16 @@ def test_a_wait_that_an_outage_has_skipped_is_repeated_only_under_rules_2():
 def test_a_call_that_was_decided_without_an_optional_phase_stands():
     either = chain_of(b"", OWED_MARKER, OWED_MARKER, options={0: CONTINUE})
     assert need(run(either, FAILURE, SKIPPED, b"calls")).step is Step.NOTHING
+
+
+def test_a_call_that_was_decided_without_an_optional_phase_stands_when_a_resume_keeps_it():
+    either = chain_of(b"", OWED_MARKER, OWED_MARKER, OWED_MARKER, options={0: CONTINUE})
+    resume = run(either, FAILURE, SKIPPED, b"", b"more calls", payload=RETRY)
+    resume = replace(
+        resume, definition=replace(either, phases=(*either.phases[:3], samples.phase(name="p3")))
+    )
+    assert need(run(either, FAILURE, SKIPPED, b"calls", OUTAGE), resume).step is Step.NOTHING
+    assert need(run(either, FAILURE, SKIPPED, b"", OUTAGE), resume).step is Step.RESUME
 
 
 def test_a_phase_that_was_given_up_matters_only_if_an_effect_was_skipped_for_it():
@@ -232,4 +243,24 @@ def test_no_hold_delays_another_operator_set_or_extends_a_policys_limit():
             == expected
         )
     guarded = replace(EVENT, topics=(PHASE_COMPLETED_TOPIC, *[b"\x01" * 32] * 7))
-    assert hold_s(OWING, payload=encode_event_payload(guarded)) == 0
+    assert hold_s(GUARD, payload=encode_event_payload(guarded)) == 0
+
+
+def test_only_owed_work_outlives_the_limit_of_a_guarded_result():
+    topics, later = (PHASE_COMPLETED_TOPIC, *[b"\x01" * 32] * 7), TIME + 20 * DAY
+    assert hold_s(OWING, payload=encode_event_payload(replace(EVENT, topics=topics))) == MONTH
+    for mark, step in ((OWED_MARKER, Step.RESUME), (CALLS_MARKER, Step.LOST)):
+        life_s = max_start_delay_s(topics, is_owed=mark == OWED_MARKER)
+        half_done = run(chain_of(mark, mark), b"calls", OUTAGE)
+        assert find_need(EventFacts(TIME, topics, life_s, [half_done]), later).step is step
+
+
+def test_the_attempts_of_owed_work_without_a_successor_are_spaced_from_the_second_on():
+    def spacings_s(mark, attempts):
+        definition = chain_of(mark, options={0: PhaseOptions(max_attempts=attempts)})
+        started = (replace(samples.STARTED, phase_index=0, attempt=number + 1) for number in range(attempts))
+        return [max(0, earliest_timeout(definition, attempt) - attempt.deadline) for attempt in started]
+
+    assert spacings_s(OWED_MARKER, 3) == [0, 3_600, 0]
+    assert spacings_s(OWED_MARKER, 10)[-4:] == [32 * 3_600, 2 * DAY, 2 * DAY, 0]
+    assert spacings_s(CALLS_MARKER, 3) == [0, 0, 0]

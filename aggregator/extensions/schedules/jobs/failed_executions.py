@@ -1,16 +1,24 @@
-"""Names the event of each execution that has just missed a phase, however old the event is and whoever retried it."""
+"""Names the event of each execution that has just missed a phase, however old the event is and whoever retried it.
+
+A timer's execution has no event and gets no successor, so the owed calls that it has missed are reported as lost.
+"""
 
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 
 from aggregator.leader_rotation import retry_forever
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain
+from hourglass.extensions.schedules.contracts.event_runs import read_ended_run
 from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.workflow.call_marks import is_owed_phase, owes_calls
+from hourglass.workflow.execution.recovery import EventRun, find_missed_phases
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import decode_event_payload
 
 MAX_QUEUED = 10_000
@@ -25,14 +33,18 @@ class FailedExecutions:
     is_watched: Callable[[Address], bool]
     """Returns True for a schedule whose events this node starts. A schedule that is watched later catches up itself."""
     on_found: Callable[[Occurrence], None]
+    is_creators_timer: Callable[[Address], bool] = lambda _: False
+    on_calls_lost: Callable[[Address, str], None] = lambda *_: None
+    """Receives a timed schedule, and a sentence that names the owed calls that its execution has missed."""
     _ended: asyncio.Queue[ExecutionId] = field(default_factory=partial(asyncio.Queue, MAX_QUEUED))
 
     def record_end(self, execution_id: ExecutionId) -> None:
         """Queue an execution that has ended, unless it is known to need no lookup."""
         known = self.known_execution(execution_id)
-        if (
-            known is None or (self.is_watched(known.initiator) and _has_missed_phase(known))
-        ) and not self._ended.full():
+        is_served = (
+            known is None or self.is_watched(known.initiator) or self.is_creators_timer(known.initiator)
+        )
+        if is_served and (known is None or _has_missed_phase(known)) and not self._ended.full():
             self._ended.put_nowait(execution_id)
 
     async def run(self) -> None:
@@ -47,11 +59,38 @@ class FailedExecutions:
 
     async def _find_event(self, execution_id: ExecutionId) -> Occurrence | None:
         execution = self.known_execution(execution_id) or await self.chain.execution(execution_id)
+        if execution is not None and self.is_creators_timer(execution.initiator):
+            await self._report_owed_calls(execution_id)
         if execution is None or not self.is_watched(execution.initiator):
             return None
         claimed = decode_event_payload(execution.payload)
         located = None if claimed is None else await find_starting_event(self.chain, claimed)
         return None if located is None else Occurrence(execution.initiator, located[1], located[0])
+
+    async def _report_owed_calls(self, execution_id: ExecutionId) -> None:
+        definition = (await fetch_execution_workflow(self.chain, execution_id)).definition
+        if not owes_calls(definition) or (view := await self.chain.execution(execution_id)) is None:
+            return
+        run = await read_ended_run(self.chain, view, definition)
+        if (missed := find_missed_phases(run)) and (unmade := _list_unmade_owed_calls(run)):
+            self.on_calls_lost(
+                view.initiator,
+                f"Phase {definition.phases[missed[0]].name!r} of execution 0x{execution_id.hex()} got no result, so "
+                f"the owed calls of {', '.join(map(repr, unmade))} are not made.",
+            )
+
+
+def _list_unmade_owed_calls(run: EventRun) -> list[str]:
+    """Return the owed phases without a result. In a failed execution, a skipped phase was ruled out."""
+    state, definition = run.state, run.definition
+    return [
+        phase.name
+        for index, phase in zip(map(PhaseIndex, count()), definition.phases, strict=False)
+        if is_owed_phase(phase)
+        and index not in definition.fallbacks
+        and not any(member in run.results for member in definition.fallback_chain(index))
+        and not (state.status is ExecutionStatus.FAILED and state.phase(index).status is PhaseStatus.SKIPPED)
+    ]
 
 
 def _has_missed_phase(execution: ExecutionState) -> bool:

@@ -180,7 +180,12 @@ class StartWork(Work[DueStart]):
             self._acts_for_creator,
         )
         self._failed = FailedExecutions(
-            self.authorization.chain, self.known_execution, self._events.is_watched, self._check_again
+            self.authorization.chain,
+            self.known_execution,
+            self._events.is_watched,
+            self._check_again,
+            lambda schedule: schedule in self.timed and self.timed[schedule].is_creator_owned,
+            self._abandon_owed_calls,
         )
 
     # ── Polling for due occurrences ───────────────────────────────────────────────────────────────────
@@ -515,6 +520,10 @@ class StartWork(Work[DueStart]):
             self.log_event(
                 start, "a schedule cannot start its execution", refusal.reason, refusal.detail, is_bad=True
             )
+
+    def _abandon_owed_calls(self, schedule: Address, detail: str) -> None:
+        self.abandoned += 1
+        log.warning("a timer's owed call is lost", kind=self.name, detail=detail, schedule=str(schedule))
 
     def _abandon_long_events(self, overview: ScheduleOverview, events: Sequence[LongEvent]) -> None:
         # Anyone can create a schedule for their own events, which must not raise an alert or a warning.

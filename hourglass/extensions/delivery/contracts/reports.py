@@ -12,7 +12,9 @@ from hourglass.chain.deployed_contract import DeployedContract, FollowedContract
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
+from hourglass.chain.executions.other_starts import UNSETTLED_BLOCKS
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.delivery.contracts.client import decode_consumer
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
@@ -54,6 +56,10 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
 
     contract: Contract = field(default_factory=partial(load_contract, "Reports"), init=False)
     _recent: ViewCache = field(default_factory=ViewCache, init=False)
+    _destinations: BoundedCache[tuple[WorkflowId, ...], tuple[BlockNumber, frozenset[ChainId]]] = field(
+        default_factory=partial(BoundedCache, MAX_ENTRIES), init=False
+    )
+    """For each list of versions, the block at which the next search starts, and the chains found so far."""
 
     def build_logged_event(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedRemoteConsumerSet:
         """Decode a `ConsumerSet` log, which is the contract's only event."""
@@ -81,22 +87,28 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
 
     async def destinations_of(self, workflow_id: WorkflowId, *later: WorkflowId) -> set[ChainId]:
         """Return the chains on which a version, or one of these later ones, has ever had a consumer, from events."""
-        chain, destinations = self.chain, set[ChainId]()
+        chain, versions = self.chain, (workflow_id, *later)
+        first, known = self._destinations.get(versions) or (await chain.start_block(), frozenset())
+        destinations = set(known)
         consumer_set = self.contract.event_topic("RemoteConsumerSet"), None if later else workflow_id
         registered = chain.machine.event_topic("WorkflowRegistered"), workflow_id
 
         async def read(first: BlockNumber, last: BlockNumber) -> bool:
             logs = await chain.logs_matching(self.address, consumer_set, first, last)
-            own = (log for log in logs if log.topics[1] in (workflow_id, *later))
+            own = (log for log in logs if log.topics[1] in versions)
             destinations.update(ChainId(int.from_bytes(log.topics[-1], "big")) for log in own)
             return bool(await chain.logs_matching(chain.state_machine, registered, first, last))
 
-        first, last = await chain.start_block(), (await chain.head()).number
+        last = (await chain.head()).number
         ranges = search_in_ranges(read, first, last, newest_first=True)
         async for _, has_registration in ranges:
             # A version has no consumer before its registration.
             if has_registration:
                 break
+        self._destinations[versions] = (
+            BlockNumber(max(first, last - UNSETTLED_BLOCKS)),
+            frozenset(destinations),
+        )
         return destinations
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:

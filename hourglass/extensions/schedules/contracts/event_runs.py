@@ -4,17 +4,19 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
+from hourglass.chain.block_time import first_block_since
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.executions.authorization import Accounts
 from hourglass.chain.executions.miss_causes import read_miss_causes
+from hourglass.chain.executions.other_starts import UNSETTLED_BLOCKS, ManualRuns
 from hourglass.chain.executions.retries import MAX_RETRIES, as_retry_of, started_logs_reader
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.execution.recovery import EventRun
 from hourglass.workflow.execution.state import (
@@ -29,8 +31,6 @@ from hourglass.workflow.starting_event import StartingEvent, decode_event_payloa
 MAX_PAGES = 50
 """Maximum number of block ranges that one call searches to find an execution that was started before its event."""
 CACHE_SIZE = 10_000
-UNSETTLED_BLOCKS = 256
-"""The latest blocks, whose logs are read again each time, because a reorg or a lagging endpoint may change them."""
 
 
 class FoundRun(NamedTuple):
@@ -45,6 +45,7 @@ class FoundRun(NamedTuple):
 class EventRunReader:
     """Reads events' executions. Its only state is a cache of what can be read from the chain again."""
 
+    manual_runs: ManualRuns = field(default_factory=ManualRuns)
     _events: BoundedCache[ExecutionId, StartingEvent | None] = field(
         default_factory=partial(BoundedCache, CACHE_SIZE)
     )
@@ -145,6 +146,15 @@ class EventRunReader:
         return found
 
 
+async def read_ended_run(chain: Chain, view: ExecutionView, definition: WorkflowDefinition) -> EventRun:
+    """Return an ended execution of any schedule, without its consumers. Raises ChainError."""
+    head = await chain.head()
+    state, events = await _read_ended(
+        chain, view, await first_block_since(chain, head, view.started_at), head.number
+    )
+    return EventRun(state, definition, view.started_at, await read_miss_causes(chain, definition, events))
+
+
 async def _require_execution(chain: Chain, execution_id: ExecutionId) -> ExecutionView:
     if (view := await chain.execution(execution_id)) is None:
         raise ChainError(Reason.ENDPOINT_LAGS, f"The endpoint lacks execution 0x{execution_id.hex()}.")
@@ -176,7 +186,8 @@ async def _read_consumers(accounts: Accounts | None, version: RegisteredWorkflow
     if accounts is None:
         return frozenset()
     phases = [(version.workflow_id, PhaseIndex(index)) for index in range(len(version.definition.phases))]
-    return frozenset(index for _, index in await accounts.read_named_consumers(phases))
+    consumed = *await accounts.read_named_consumers(phases), *await accounts.find_remotely_consumed(phases)
+    return frozenset(index for _, index in consumed)
 
 
 def is_start_reimbursed(started: ChainLog) -> bool:

@@ -7,8 +7,8 @@ from hourglass.chain.block_time import require_block
 from hourglass.chain.executions.authorization import Accounts, Authorization
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.event_life import read_event_life_s
-from hourglass.chain.executions.other_starts import objection_to_manual_run
-from hourglass.chain.executions.resuming import objection_to_automatic_resume
+from hourglass.chain.executions.objections import NextExecution, Objections
+from hourglass.chain.executions.resume_plan import RetryStart
 from hourglass.chain.executions.retries import as_retry_of
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart, encode_start
@@ -22,16 +22,20 @@ from hourglass.workflow.execution.recovery import (
     Need,
     Step,
     find_need,
+    mining_margin_s,
     wait_after_failures_s,
 )
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber
-from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, max_start_delay_s
+from hourglass.workflow.starting_event import (
+    EventPosition,
+    StartingEvent,
+    decode_event_payload,
+    max_start_delay_s,
+)
 
-MINING_MARGIN_S = 1_800
-"""Time allowed for a start transaction to wait in the mempool, up to a third of the event's life."""
 FRESH_S = 120
-"""The age up to which an event starts without further reads. Nobody has dismissed it yet, and operators check too."""
+"""The age up to which an event starts without further reads. Nobody has dismissed it or run it by hand yet."""
 MIN_RECHECK_S, RECHECKS_PER_AGE = 60, 50
 """A resume that has to wait is judged again after a minute, or after this fraction of its event's age."""
 SERVED = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
@@ -59,12 +63,15 @@ class EventStart:
         assert self.occurrence.event is not None
         return self.occurrence.event
 
-    async def check_first(self) -> StartRejection | None:
-        """Return why an event without an execution must not start, or None."""
-        event_time, now = await self._read_times()
-        if now - event_time <= FRESH_S:
-            return None
-        return self._check_need(await self._find_need((), event_time, now), event_time, now)
+    async def check_first(self, prepared: Prepared) -> Prepared:
+        """Return the simulated start of an event that has no result, or the reason why it must not start."""
+        at, now = await self._read_times()
+        if now - at.time <= FRESH_S:
+            return prepared
+        need = await self._find_need((), at.time, now)
+        return await self._check_objections(
+            self._check_need(need, at.time, now) or prepared, (), need, at, now
+        )
 
     async def prepare_next(self) -> Prepared:
         """Return the call that restarts or resumes an event that has an execution, or the reason to send none."""
@@ -77,12 +84,10 @@ class EventStart:
             return await self._restart_overdue(found)
         if is_running and not _is_retry(latest.view):
             return await self._replace_strangers(latest)
-        event_time, now = await self._read_times()
-        need = await self._find_need(found, event_time, now)
-        ready = self._check_need(need, event_time, now) or await self._simulate_next(latest)
-        # These checks search logs, so an event that waits for money does not repeat them.
-        if isinstance(ready, StartOccurrence):
-            ready = await self._check_successor(found, need, now - event_time) or ready
+        at, now = await self._read_times()
+        need = await self._find_need(found, at.time, now)
+        ready = self._check_need(need, at.time, now) or await self._simulate_next(latest)
+        ready = await self._check_objections(ready, found, need, at, now)
         if isinstance(ready, StartOccurrence):
             return ready
         last_own = next((each for each in reversed(found) if each.run.is_sponsored), latest)
@@ -96,9 +101,10 @@ class EventStart:
             return await self._follow(latest.view, encode_start(retry))
         return await self._follow(latest.view, encode_restart(latest.view.execution_id))
 
-    async def _read_times(self) -> tuple[int, int]:
+    async def _read_times(self) -> tuple[EventPosition, int]:
         block = await require_block(self.chain, BlockNumber(self.occurrence.at))
-        return block.timestamp, (await self.chain.head()).timestamp
+        at = EventPosition(block.number, block.hash, block.timestamp, log_index=0)
+        return at, (await self.chain.head()).timestamp
 
     async def _find_need(self, found: Sequence[FoundRun], event_time: int, now: int) -> Need:
         event = self._event
@@ -131,45 +137,46 @@ class EventStart:
                 )
         life_s = need.not_after - event_time
         # The event counts as lost only once nobody can start it, or its author might pay twice.
-        if max(now, need.not_before) > need.not_after - min(MINING_MARGIN_S, life_s // 3):
+        if max(now, need.not_before) > need.not_after - mining_margin_s(life_s):
             detail = f"The event is {now - event_time} s old; the limit is {life_s} s."
             return replace(
                 PENDING, reason=Reason.EVENT_TOO_OLD, detail=detail, check_in_s=need.not_after + 1 - now
             )
         return replace(PENDING, check_in_s=need.not_before - now) if now < need.not_before else None
 
-    async def _check_successor(
-        self, found: Sequence[FoundRun], need: Need, age_s: int
-    ) -> StartRejection | None:
-        """Return a rejection if the author has run the event by hand, or if operators would refuse a resume."""
-        reason, with_results = (
+    async def _check_objections(
+        self, ready: Prepared, found: Sequence[FoundRun], need: Need, at: EventPosition, now: int
+    ) -> Prepared:
+        """Return the call to send, unless there is an objection."""
+        # Some checks search logs, so an event that waits for money does not repeat them.
+        if isinstance(ready, StartRejection):
+            return ready
+        reason, earlier = (
             need.reason or Reason.RETRY_REFUSED,
             [each.view for each in found if each.run.results],
         )
         if self.accounts is None:
             detail = f"{need.detail} This aggregator cannot resume it without `chain.deliveries`."
-            return StartRejection(reason, detail, is_over=True, is_abandoned=True) if with_results else None
-        version, owner = found[-1].version, await self.accounts.owner_of(self.occurrence.schedule)
-        objection = await objection_to_manual_run(
-            self.chain,
-            version.creator,
-            version.definition.name,
-            owner,
-            self._event,
-            BlockNumber(self.occurrence.at),
+            return StartRejection(reason, detail, is_over=True, is_abandoned=True) if earlier else ready
+        if (latest := await self.read_latest_version()) is None:
+            return ready
+        start = RetryStart(now, is_by_owner=False)
+        objections = Objections(self.chain, self.accounts, manual_runs=self.reader.manual_runs)
+        objection = await objections.object_to_aggregator(
+            NextExecution(self.occurrence.schedule, self._event, at, latest, start, earlier)
         )
-        if objection is not None and objection.is_final:
-            return replace(SERVED, detail=objection.detail)
-        if objection is None and with_results:
-            objection = await objection_to_automatic_resume(self.chain, with_results, self.accounts)
         if objection is None:
-            return None
+            return ready
+        if objection.is_served:
+            return replace(SERVED, detail=objection.detail)
         if objection.is_final:
             return StartRejection(
-                reason, f"{need.detail} {objection.detail}", is_over=True, is_abandoned=True
+                reason, f"{need.detail} {objection.detail}".strip(), is_over=True, is_abandoned=True
             )
         return replace(
-            PENDING, detail=objection.detail, check_in_s=max(MIN_RECHECK_S, age_s // RECHECKS_PER_AGE)
+            PENDING,
+            detail=objection.detail,
+            check_in_s=max(MIN_RECHECK_S, (now - at.time) // RECHECKS_PER_AGE),
         )
 
     async def _follow(self, ended: ExecutionView, data: bytes) -> Prepared:
@@ -198,11 +205,7 @@ class EventStart:
             return replace(
                 ready, is_abandoned=view.status is ExecutionStatus.FAILED, execution=view.execution_id
             )
-        return (
-            ready
-            if isinstance(ready, StartRejection) and ready.is_over
-            else await self.check_first() or ready
-        )
+        return ready if isinstance(ready, StartRejection) and ready.is_over else await self.check_first(ready)
 
     async def _restart_overdue(self, found: Sequence[FoundRun]) -> Prepared:
         """Restart the overdue execution of a third party's schedule, whose timeout an aggregator may never pay for."""
@@ -219,7 +222,7 @@ class EventStart:
         ready = await self.simulate(encode_restart(running.view.execution_id))
         if isinstance(ready, StartRejection):
             return PENDING
-        return await self.check_first() or replace(ready, restarted=running.view.execution_id)
+        return await self.check_first(replace(ready, restarted=running.view.execution_id))
 
     async def _replace_strangers(self, running: FoundRun) -> Prepared:
         """Replace a third party's execution if it is overdue, or has a stream, which operators refuse to run for it."""
@@ -228,11 +231,7 @@ class EventStart:
         if isinstance(ready, StartRejection):
             has_stream = any(phase.is_stream for phase in running.version.definition.phases)
             ready = await self._replace(running.view) if has_stream else PENDING
-        return (
-            ready
-            if isinstance(ready, StartRejection) and ready.is_over
-            else await self.check_first() or ready
-        )
+        return ready if isinstance(ready, StartRejection) and ready.is_over else await self.check_first(ready)
 
     async def _replace(self, running: ExecutionView) -> Prepared:
         # Schedules of earlier releases revert here, and are restarted once the execution has failed.

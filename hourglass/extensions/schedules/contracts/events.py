@@ -171,13 +171,13 @@ class LogBasedSchedules(Schedules, ABC):
         start = EventStart(self.chain, accounts, self._runs, occurrence, simulate, read_version)
         found = await simulate(encode_start(occurrence))
         if isinstance(found, StartRejection) and not found.is_over:
-            return await start.check_first() or found
+            return await start.check_first(found)
         if isinstance(found, StartRejection) and found.detail.startswith(PAYLOAD_TOO_LARGE):
             # The first two builds of the schedule hash no data, so they also reject events that a scan lets through.
             return replace(found, reason=Reason.EVENT_TOO_LONG, is_abandoned=True)
         is_first_release = await self.minimum_event_value(schedule) is None
         if isinstance(found, StartOccurrence):
-            return await start.check_first() or replace(found, is_paid=found.is_paid and not is_first_release)
+            return await start.check_first(replace(found, is_paid=found.is_paid and not is_first_release))
         if is_first_release or not found.detail.startswith(ALREADY_STARTED):
             return found
         return await start.prepare_next()

@@ -13,12 +13,13 @@ from hourglass.workflow.call_marks import is_marked, owes_calls
 from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
-from hourglass.workflow.starting_event import max_start_delay_s
+from hourglass.workflow.starting_event import max_retry_delay_s, max_start_delay_s
 
 
 def catch_up_ages_s(definition: WorkflowDefinition, topics: tuple[bytes | None, ...]) -> tuple[int, int]:
     """Return the greatest age of an event that can still be started, and that of one that can still be resumed."""
-    return max_start_delay_s(topics, owes_calls(definition)), max_start_delay_s(topics, is_marked(definition))
+    life_s = max_start_delay_s(topics, owes_calls(definition))
+    return life_s, max_retry_delay_s(topics, life_s) if is_marked(definition) else life_s
 
 
 @dataclass(frozen=True, slots=True)

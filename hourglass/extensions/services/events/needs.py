@@ -9,7 +9,8 @@ from typing import NamedTuple
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT, read_event_life_s
 from hourglass.chain.executions.execution_workflow import versions_back_from
-from hourglass.chain.executions.resuming import Objection, objection_to_automatic_resume
+from hourglass.chain.executions.objections import objection_to_automatic_resume
+from hourglass.chain.executions.resume_plan import Objection
 from hourglass.errors import ChainError
 from hourglass.extensions.services.events.deliveries import DeliveryReader
 from hourglass.extensions.services.events.executions import ExecutionReader, has_miss, read_event
@@ -31,7 +32,7 @@ from hourglass.workflow.starting_event import (
     MAX_OWED_AGE_S,
     encode_event_payload,
     is_phase_result_log,
-    max_start_delay_s,
+    max_retry_delay_s,
     upstream_trust_of,
 )
 
@@ -128,7 +129,7 @@ class NeedReader:
         if not runs and not history.is_dismissed and is_phase_result_log(topics):
             need = await self.upstream.find_need(history) or need
         history = replace(history, executions=executions)
-        is_retryable = now - time <= max_start_delay_s(topics, is_owed=True)
+        is_retryable = now - time <= max_retry_delay_s(topics, life_s)
         if runs and not _is_plain(history) and await self._is_of_first_release(history.schedule.address):
             is_retryable = False
             if need.step in (Step.RESTART, Step.RESUME):

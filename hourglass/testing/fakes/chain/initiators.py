@@ -56,6 +56,11 @@ class MemoryInitiators:
             named[phase] = NamedConsumer(account, state.consumer_set_at[phase])
         return named
 
+    async def find_remotely_consumed(self, phases: Sequence[VersionPhase]) -> list[VersionPhase]:
+        """Return those phases that have a consumer on another chain."""
+        consumed = {(workflow_id, index) for workflow_id, index, _ in self.chain.ledger.remote_consumers}
+        return [phase for phase in phases if phase in consumed]
+
     async def get_execution_number(self, execution_id: ExecutionId) -> int:
         """Return the execution's sequence number."""
         return await MemoryDeliveries(self.chain).get_execution_number(execution_id)
