@@ -2,16 +2,21 @@
 
 from contextlib import asynccontextmanager
 
-from life.launch import MINUTE
+from life.chain import now
+from life.launch import BLOCK_S, MINUTE
 
-from hourglass.chain.calls import CallContract
+from hourglass.certificate.ecdsa import address_of
+from hourglass.chain.calls import CallContract, CheckPhaseTimeout
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.retries import as_retry_of
+from hourglass.chain.transactions.account import Account
 from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.starting_event import decode_event_payload
 
+STRANGER = Account(address_of(b"\x23" * 32), b"\x23" * 32)
 LONG_REBOOT_S = 90
 """A reboot after which an operator's journal counts as having a gap."""
 
@@ -53,6 +58,19 @@ def retry(world, execution):
     else:
         data = encode_restart(execution.execution_id)
     world.author._send(CallContract(execution.initiator, data))
+
+
+async def time_out_as_a_stranger(world, cause):
+    """Send each timeout as soon as it is due, until no execution runs."""
+    while running := [each for each in world.executions if each.status is ExecutionStatus.RUNNING]:
+        deadline, execution_id, index = min(
+            (execution.phase(index).started.deadline, execution.execution_id, index)
+            for execution in running
+            for index in execution.open_phases
+        )
+        await world.until(max(now(), deadline - world.chain.epoch) + 1)
+        world.chain.ledger.send(CheckPhaseTimeout(execution_id, index, cause=cause), STRANGER)
+        await world.stay_awake(2 * BLOCK_S)
 
 
 def dismiss(world, event):

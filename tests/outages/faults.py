@@ -9,7 +9,8 @@ from life.chain import now
 from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE
 
 from hourglass import PermanentError
-from outages.actions import reboot_in_turn, reboot_together, stopped, without_money
+from hourglass.workflow.execution.miss_causes import MissCause
+from outages.actions import reboot_in_turn, reboot_together, stopped, time_out_as_a_stranger, without_money
 
 LENGTHS_S = {"20s": 20, "100s": 100, "20m": 20 * MINUTE, "9h": 9 * HOUR, "20d": 20 * DAY}
 ANY_LENGTH = "100s", "20m", "9h", "20d"
@@ -276,6 +277,16 @@ async def one_aggregator_restarts_while_operators_are_down(world, seconds):
 async def aggregators_change_accounts_while_the_bus_is_down(world, seconds):
     with changed(world.hub, up=False):
         await last_with_new_accounts(world, seconds)
+
+
+@fault("9h")
+async def aggregators_change_accounts_after_a_strangers_timeouts(world, seconds):
+    """The event waits for money, so its latest execution keeps the false cause that a third party has stated."""
+    end = now() + seconds
+    async with stopped(world.operators), without_money(world):
+        await world.stay_awake(MINUTE)
+        await time_out_as_a_stranger(world, MissCause.PERMANENT)
+        await last_with_new_accounts(world, end - now())
 
 
 @fault("9h", is_in_handler=True, is_served_by_hand=True)

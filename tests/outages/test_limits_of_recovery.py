@@ -8,19 +8,16 @@ from life.chain import now
 from life.launch import DAY, HOUR, MINUTE
 
 from hourglass import Call, Context, at_time, call_returns_true, not_
-from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow
-from hourglass.chain.transactions.account import Account
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.handler.http import HttpRefusedError
 from hourglass.workflow.rules import Rules
-from outages.actions import reboot_together
+from outages.actions import STRANGER, reboot_together
 from outages.outcomes import ABANDONED, describe, is_unhealthy
 from outages.rig import FORWARDER, cover, play
 from outages.workflows import OWED, Bug, claims, on_opened
 
-STRANGER = Account(address_of(b"\x23" * 32), b"\x23" * 32)
 EXPIRING = {"deliver_to": FORWARDER, "calls_expire": "5m"}
 
 
