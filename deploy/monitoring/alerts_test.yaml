@@ -398,7 +398,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a gave up an event that still has work to do."
-              description: "No aggregator starts the event again. The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator, whose `hourglass status` shows what has become of the event, and the commands to retry or dismiss it."
+              description: "No aggregator starts the event again. The log line `an event starts no execution` has the schedule and the block. Tell the workflow's creator, whose `hourglass status` shows what has become of the event, and the commands to retry or dismiss it. For a timer, the log line is `a timer's owed call is lost`."
       - {eval_time: 25m, alertname: HourglassEventAbandoned, exp_alerts: []}
 
   - name: a value beyond its bounds halts a feed
