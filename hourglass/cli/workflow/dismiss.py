@@ -72,9 +72,11 @@ async def dismiss_events(
         print_warning(gap)
     for objection in plan.spared:
         print_warning(f"{objection} It is not dismissed. {OPEN_CALL_ADVICE}")
+    # A gap can hide further lost events.
+    is_partial = bool(plan.spared or (lost and plan.gaps))
     if not plan.dismissals:
         context.print_rows(f"{plan.workflow} has no lost event that can be dismissed.", [])
-        raise typer.Exit(Exit.FAILED if plan.spared else Exit.FINE)
+        raise typer.Exit(Exit.FAILED if is_partial else Exit.FINE)
     labels = CallNames.of_project(payer.chain.chain_id)
     for line in (line for dismissal in plan.dismissals for line in describe_dismissal(dismissal, labels)):
         print_note(sanitize_for_terminal(line))
@@ -88,13 +90,18 @@ async def dismiss_events(
         {
             "transaction": f"0x{each.event.transaction_hash.hex()}",
             "log index": each.event.log_index,
-            "acted": "; ".join(_describe(delivery, labels) for delivery in each.acted),
+            "acted": "; ".join(
+                (
+                    *(_describe(delivery, labels) for delivery in each.acted),
+                    *(f"possibly {effect}" for effect in each.history.indirect_effects),
+                )
+            ),
             "can still act": "; ".join(_describe(delivery, labels) for delivery in each.can_still_act),
         }
         for each in dismissals
     ]
     context.print_rows(f"Dismissed events of {plan.workflow}", rows)
-    if plan.spared or not is_confirmed:
+    if is_partial or not is_confirmed:
         raise typer.Exit(Exit.FAILED)
 
 
@@ -129,7 +136,12 @@ def describe_dismissal(dismissal: Dismissal, names: Names) -> Iterator[str]:
     yield from (f"  Has acted: {_describe(each, names)}" for each in dismissal.acted)
     yield from (f"  Can still act: {_describe(each, names)}" for each in dismissal.can_still_act)
     yield from (f"  Served by another result: {_describe(each, names)}" for each in dismissal.void)
-    yield from (f"  May have acted: the stream {name!r}" for name in dismissal.streams)
+    yield from (f"  May have acted: {effect}" for effect in dismissal.history.indirect_effects)
+    for followed in (each for each in dismissal.history.followed if each.workflow is None):
+        yield (
+            f"  Another account's schedule awaits the result of phase {followed.phase!r}. A further execution would "
+            "start its workflow again."
+        )
     if dismissal.has_no_effect:
         yield "  No action was found so far. The command checks again after the dismissal."
     yield from (f"  Execution 0x{each.hex()} will be cancelled." for each in dismissal.running)

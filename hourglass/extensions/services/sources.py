@@ -60,6 +60,11 @@ class ServiceSources:
     ) = None
     """An aggregator has none, because anybody can register a definition whose analysis takes seconds."""
 
+    async def list_every_schedule(self) -> Sequence[ScheduleOverview]:
+        """Return the network's schedules, also the event schedules that have ended. Raises ChainError."""
+        listed = *await self.list_unserved_schedules(), *await self.list_schedules()
+        return list({each.schedule: each for each in listed}.values())
+
 
 @dataclass(frozen=True, slots=True)
 class Window:

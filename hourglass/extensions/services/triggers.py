@@ -49,9 +49,9 @@ async def list_event_schedules(
     sources: ServiceSources, creator: Address, name: str
 ) -> list[ScheduleOverview]:
     """Return all of the creator's event schedules for a workflow, also those that have ended. Raises ChainError."""
-    listed = *await sources.list_unserved_schedules(), *await sources.list_schedules()
+    listed = await sources.list_every_schedule()
     own = (each for each in listed if (each.owner, each.creator, each.workflow) == (creator, creator, name))
-    return list({each.schedule: each for each in own if each.is_for_events}.values())
+    return [each for each in own if each.is_for_events]
 
 
 async def is_budget_exposed(sources: ServiceSources, own: Sequence[ScheduleOverview]) -> bool:

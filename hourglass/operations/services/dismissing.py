@@ -70,21 +70,9 @@ class Dismissal:
         return [delivery for delivery in self.history.deliveries if delivery.state is DeliveryState.VOID]
 
     @property
-    def streams(self) -> list[str]:
-        """The names of the streams that have started. The account does not follow their ticks."""
-        return sorted(
-            {
-                execution.name_of(index)
-                for execution in self.history.executions
-                for index, phase in execution.state.phases.items()
-                if phase.started and execution.version.definition.phases[index].is_stream
-            }
-        )
-
-    @property
     def has_no_effect(self) -> bool:
         """True if the reading shows no result that has served the event, or can."""
-        return not (self.acted or self.can_still_act or self.void or self.streams)
+        return not (self.acted or self.can_still_act or self.void or self.history.indirect_effects)
 
     def has_changed_since(self, planned: "Dismissal") -> bool:
         """Return True if something has acted, or can, that the plan did not show as such."""
@@ -93,7 +81,7 @@ class Dismissal:
         return (
             any(delivery.key not in known for delivery in self.history.deliveries)
             or any(delivery.key not in shown for delivery in (*self.acted, *self.can_still_act))
-            or self.streams != planned.streams
+            or self.history.indirect_effects != planned.history.indirect_effects
         )
 
     @property

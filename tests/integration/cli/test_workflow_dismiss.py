@@ -27,7 +27,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.starting_event import MAX_DATA_BYTES
+from hourglass.workflow.starting_event import MAX_DATA_BYTES, AwaitedResult
 
 __all__ = ["author", "newcomer"]
 
@@ -161,6 +161,29 @@ async def test_a_reading_after_the_dismissal_that_is_incomplete_or_stale_fails_t
             True,
             False,
         )
+
+
+async def test_a_dismissal_of_all_lost_events_fails_if_the_account_has_a_gap(author: Author, monkeypatch):
+    read_truly = dismissing._read_account
+
+    async def read(*arguments):
+        return (await read_truly(*arguments))._replace(gaps=("The search reached its limit.",))
+
+    monkeypatch.setattr(dismissing, "_read_account", read)
+    ran = await author.run("workflow", "cancel", "--dismiss", "--workflow", "cover", "--lost", "--yes")
+    assert ran.exit_code == 1
+
+
+async def test_the_dismissal_of_an_event_names_the_workflow_that_its_result_starts(author: Author):
+    insurer, world = author.insurer, author.insurer.world
+    await world.register_workflow(replace(cover(), name="payout"))
+    awaited = AwaitedResult("cover", "rain").event(owner := world.admin.address, world.chain.state_machine)
+    await world.send(
+        build_create_for_events_call(insurer.schedules.address, owner, "payout", awaited, LIMITS, 10**18)
+    )
+    failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
+    ran = await run_printed(author, f"hourglass workflow cancel --dismiss 0x{failed.hex()} --yes")
+    assert ("'payout'" in json.loads(ran.stdout)[0]["acted"], SAFE_TO_SERVE in ran.stderr) == (True, False)
 
 
 async def test_a_stuck_call_can_be_dismissed_once_its_forwarder_has_dropped_it(newcomer: Author):

@@ -20,6 +20,7 @@ from hourglass.extensions.services.rules.common import GRACE_S
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH
+from hourglass.workflow.call_marks import returns_calls
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -130,7 +131,8 @@ class DeliveryReader:
             )
 
         if holds_calls(result):
-            chain_id = ChainId(decode_calls(result)[0].chain_id or source)
+            stated = decode_calls(result)[0].chain_id
+            chain_id = ChainId(stated or source)
             # Calls with terms are meant for one chain's forwarder, even if none was connected.
             is_named = split_terms(result)[0] is not None or chain_id not in (
                 source,
@@ -138,6 +140,11 @@ class DeliveryReader:
             )
             if is_named and (chain_id in connections or not connections):
                 return [replace(to_chain(chain_id, connections.get(chain_id)), is_expected=True)]
+            # No other chain's forwarder accepts the calls. Without these signs, the result may be a value.
+            if chain_id in connections and (
+                stated or returns_calls(execution.version.definition.phases[index])
+            ):
+                return [to_chain(chain_id, connections[chain_id])]
         return [to_chain(chain_id, connection) for chain_id, connection in connections.items()]
 
     async def _add_receipts(self, chain_id: ChainId, wanted: Sequence[Delivery]) -> list[Delivery]:
@@ -151,6 +158,7 @@ class DeliveryReader:
         window, phases = await self.window_of(chain_id), defaultdict[bytes, set[PhaseIndex]](set)
         for each in wanted:
             phases[each.execution.start.execution].add(each.phase)
+        emitters = (contract,) if is_source else await self._list_contracts(window, contract, wanted)
         trails, first = {}, BlockNumber(0)
         for number, start in enumerate(sorted({each.execution.start for each in wanted})):
             if not is_source and number % MAX_ALTERNATIVES == 0:
@@ -158,11 +166,11 @@ class DeliveryReader:
                 day = await self.window.time_of(start.block) // DAY_S - 1
                 first = await window.cache.first_block_at(max(day * DAY_S, window.not_before), window.head)
             trails[bytes(start.execution)] = self.memory.trail(
-                start.block if is_source else first, chain_id, start
+                start.block if is_source else first, chain_id, emitters, start
             )
         self.unread |= await follow_executions(
             window,
-            contract,
+            emitters if len(emitters) > 1 else contract,
             (load_contract("Deliveries").event_topic("Delivered"),),
             trails,
             _decode_receipt,
@@ -181,6 +189,18 @@ class DeliveryReader:
                 replace(each, consumer=receipt.consumer, state=DeliveryState.DELIVERED, block=receipt.block)
             )
         return found
+
+    async def _list_contracts(
+        self, window: Window, current: Address, wanted: Sequence[Delivery]
+    ) -> tuple[Address, ...]:
+        """Return a destination's deliveries contract, and the earlier ones to which these consumers are bound."""
+        contracts = {current}
+        for consumer in sorted({each.original for each in wanted if each.original}):
+            key = "deliveries contract", window.chain.chain_id, consumer
+            if (bound := self.memory.get(*key)) is None:
+                bound = await window.view(RESULT_FORWARDER, consumer, "deliveries") or current
+            contracts.add(self.memory.put(bound, *key))
+        return tuple(sorted(contracts))
 
     async def examine(
         self, pending: Sequence[Delivery], dismissed: Set[str], urgent: Set[str]

@@ -120,7 +120,7 @@ class Examiner:
     async def _find_end(self, delivery: Delivery) -> Obstacle | None:
         """Return an obstacle if the contracts' state shows that the consumer can never accept the result."""
         if (expiry := await self.find_expiry(delivery)) or (consumer := delivery.consumer) is None:
-            return expiry
+            return expiry or await self._find_replacement(delivery)
         window, contract = await self.window_of(delivery.chain_id), self.find_contract(delivery.chain_id)
         started_at = await self.window.time_of(delivery.execution.start.block)
         if started_at < (await window.view(RESULT_FORWARDER, consumer, "notBefore") or 0):
@@ -142,6 +142,17 @@ class Examiner:
         if await window.view("RemoteDeliveries", contract, "minStake") is None:
             return None
         return Obstacle(reason, f"Its reports have expired after {MAX_RESULT_AGE_S // DAY_S} days.")
+
+    async def _find_replacement(self, delivery: Delivery) -> Obstacle | None:
+        """Return an obstacle if a version that has never had a consumer will get none. Commands connect the latest."""
+        if (self.sources.deliveries if delivery.is_on_source else self.sources.reports) is None:
+            return None
+        version = delivery.execution.version
+        latest = await self.window.chain.latest_workflow(version.creator, version.definition.name)
+        if latest is None or latest.version <= version.version:
+            return None
+        detail = f"Version {version.version} was replaced before that phase had a consumer."
+        return Obstacle(Reason.SERVICE_STOPPED, detail)
 
     def find_contract(self, chain_id: ChainId) -> Address | None:
         """Return a chain's deliveries contract, or None if the network file has none."""

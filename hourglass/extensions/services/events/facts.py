@@ -217,6 +217,14 @@ class Delivery:
         return (terms.read_at or self.execution.earliest_start(self.phase)) + terms.lifetime_s
 
 
+class FollowedResult(NamedTuple):
+    """A phase with a result that a schedule awaits."""
+
+    phase: str
+    workflow: str | None
+    """The workflow that the creator's schedule starts, or None for the schedules of other accounts."""
+
+
 @dataclass(frozen=True, slots=True)
 class EventHistory:
     """The input of `judge_event`."""
@@ -231,11 +239,12 @@ class EventHistory:
     executions: tuple[EventExecution, ...] = ()
     """The executions that count, oldest first."""
     deliveries: tuple[Delivery, ...] = ()
+    followed: tuple[FollowedResult, ...] = ()
     late_waits: frozenset[tuple[ExecutionId, PhaseIndex]] = frozenset()
     """The phases that were skipped at their deadlines while a delivery that they awaited was outstanding."""
     is_watched: bool = True
     is_retryable: bool = True
-    """False if it is too old for a retry, or its schedule allows none."""
+    """False if it is too old for a retry, or the schedule of its last execution allows none. A pause allows one."""
     dismissed_at: tuple[int, int] | None = None
     """The block and the log index of its dismissal."""
     is_alone: bool = True
@@ -249,3 +258,28 @@ class EventHistory:
     def is_dismissed(self) -> bool:
         """True if the creator has dismissed the event."""
         return self.dismissed_at is not None
+
+    @property
+    def streams(self) -> list[str]:
+        """The names of the streams that have started. The account does not follow their ticks."""
+        return sorted(
+            {
+                execution.name_of(index)
+                for execution in self.executions
+                for index, phase in execution.state.phases.items()
+                if phase.started and execution.version.definition.phases[index].is_stream
+            }
+        )
+
+    @property
+    def indirect_effects(self) -> list[str]:
+        """A phrase for each way in which the event may have acted without a delivery of its own results.
+
+        Anyone can create a schedule that awaits a result, so only the creator's count.
+        """
+        streams = [f"the stream {name!r}" for name in self.streams]
+        return streams + [
+            f"the workflow {followed.workflow!r}, which the result of phase {followed.phase!r} starts"
+            for followed in self.followed
+            if followed.workflow is not None
+        ]

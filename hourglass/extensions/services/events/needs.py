@@ -12,6 +12,7 @@ from hourglass.chain.executions.execution_workflow import versions_back_from
 from hourglass.chain.executions.objections import objection_to_automatic_resume
 from hourglass.chain.executions.resume_plan import Objection
 from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.events.deliveries import DeliveryReader
 from hourglass.extensions.services.events.executions import ExecutionReader, has_miss, read_event
 from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventExecution, EventHistory
@@ -60,6 +61,7 @@ class NeedReader:
     deliveries: DeliveryReader
     upstream: UpstreamReader
     dismissals: Mapping[Address, tuple[int, int]]
+    schedules: Mapping[Address, ScheduleOverview]
     _times: dict[int, int] = field(default_factory=dict)
     _dismissed: frozenset[Address] = field(init=False)
 
@@ -121,7 +123,9 @@ class NeedReader:
         life_s = (
             0 if _is_plain(history) else await read_event_life_s(self.window.chain, self.latest, topics, time)
         )
-        executions = tuple([each for each in history.executions if await self._counts(each, time + life_s)])
+        executions = tuple(
+            [each for each in history.executions if await self._counts(each, log.block, life_s)]
+        )
         runs = [each.run for each in executions if not each.is_manual]
         need = find_need(
             EventFacts(time, topics, life_s, runs, history.is_dismissed, history.is_watched), now
@@ -129,7 +133,7 @@ class NeedReader:
         if not runs and not history.is_dismissed and is_phase_result_log(topics):
             need = await self.upstream.find_need(history) or need
         history = replace(history, executions=executions)
-        is_retryable = now - time <= max_retry_delay_s(topics, life_s)
+        is_retryable = now - time <= max_retry_delay_s(topics, life_s) and self._has_open_schedule(executions)
         if runs and not _is_plain(history) and await self._is_of_first_release(history.schedule.address):
             is_retryable = False
             if need.step in (Step.RESTART, Step.RESUME):
@@ -138,6 +142,11 @@ class NeedReader:
         if need.step in (Step.RESTART, Step.RESUME):
             need = await self._check_resume(need, history)
         return replace(history, need=need, is_retryable=is_retryable)
+
+    def _has_open_schedule(self, executions: Sequence[EventExecution]) -> bool:
+        """Return True if the schedule of the last scheduled execution has not ended. No other can retry it."""
+        scheduled = [self.schedules[each.start.initiator] for each in executions if not each.is_manual]
+        return bool(scheduled) and ((limits := scheduled[-1].limits) is None or limits.runs > 0)
 
     async def _is_of_first_release(self, schedule: Address) -> bool:
         assert self.sources.schedules is not None
@@ -184,14 +193,17 @@ class NeedReader:
     def _name_check(self, earlier: Sequence[EventExecution]) -> str:
         return f"resume of {earlier[-1].label} after {earlier[-1].events[-1].tx_hash.hex()}"
 
-    async def _counts(self, execution: EventExecution, not_after: int) -> bool:
+    async def _counts(self, execution: EventExecution, event_block: int, life_s: int) -> bool:
         """Return False for a third party's execution that has no result, and that operators will give none."""
         if execution.is_sponsored or execution.run.results:
             return True
-        if execution.start.is_retry or execution.is_strangers_failure:
+        start = execution.start
+        if start.is_retry or execution.is_strangers_failure:
             return False
-        # A late start would otherwise keep a lost event in progress.
-        return not execution.is_running or await self.window.time_of(execution.start.block) <= not_after
+        # A start that operators refuse would keep a lost event in progress, or settle it with a skip.
+        if (awaits := self.schedules[start.initiator].awaits) and event_block < awaits.since <= start.block:
+            return False
+        return await self.window.time_of(start.block) <= await self.window.time_of(event_block) + life_s
 
     async def add_payload(self, history: EventHistory) -> EventHistory:
         """Add the payload of a manual execution, unless operators would refuse one."""

@@ -3,7 +3,7 @@
 Only `_is_served` makes an event `acted` or `not_needed`, and it requires evidence for each part of the event's work.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from shlex import quote
 from typing import NamedTuple
@@ -11,6 +11,7 @@ from typing import NamedTuple
 from hourglass.extensions.services.events.facts import Delivery, DeliveryState, EventExecution, EventHistory
 from hourglass.extensions.services.health import EventOutcome, ServiceEvent
 from hourglass.extensions.services.rules.common import GRACE_S
+from hourglass.extensions.services.rules.events import EXECUTE_COMMAND
 from hourglass.reasons import Reason
 from hourglass.records.story import Gate
 from hourglass.workflow.execution.miss_causes import MissCause
@@ -64,7 +65,7 @@ def _decide(history: EventHistory, now: int) -> _Verdict:
     lost = [each for each in deliveries if each.state in (DeliveryState.STRANDED, DeliveryState.LOST)]
     # While the event can still act, a report of a loss would invite a second action by hand.
     if running or need.step in (Step.START, Step.WAIT, *AGAIN):
-        delays = *map(_describe_delivery, (*lost, *pending)), *_find_overdue_phases(running, now)
+        delays = *map(_describe_delivery, (*lost, *pending)), *_find_overdue_phases(history, now)
         delay = next(filter(None, delays), None)
         if not running and need.reason is not None:
             delay = need.reason, f"{need.detail} {AGAIN.get(need.step, '')}".strip()
@@ -217,9 +218,12 @@ def _describe_delivery(delivery: Delivery) -> tuple[Reason, str] | None:
     )
 
 
-def _find_overdue_phases(running: Sequence[EventExecution], now: int) -> Iterator[tuple[Reason, str]]:
+def _find_overdue_phases(history: EventHistory, now: int) -> Iterator[tuple[Reason, str]]:
     """Yield the attempts that are open long after their deadlines, as aggregators leave them during an outage."""
-    for execution in (each for each in running if each.is_sponsored or each.run.results):
+    for execution in (each for each in history.executions if each.is_running):
+        # Anyone can start a dismissed event, and operators then refuse it.
+        if history.is_dismissed and not (execution.is_sponsored or execution.run.results):
+            continue
         for index in execution.state.open_phases:
             if (started := execution.state.phase(index).started) and now > started.deadline + GRACE_S:
                 subject = f"Phase {execution.name_of(index)!r} of execution {execution.label}"
@@ -267,15 +271,15 @@ def _retry_command(history: EventHistory) -> str:
     scheduled = [each for each in history.executions if not each.is_manual]
     lost = (each for each in _open_deliveries(history) if each.state is DeliveryState.LOST)
     has_work = _find_lost_work(history) is not None or any(_may_run_again(history, each) for each in lost)
-    if scheduled and has_work and history.is_watched and history.is_retryable:
+    if scheduled and has_work and history.is_retryable:
         return f"hourglass workflow retry {scheduled[-1].label}"
     # An unrelated execution would repeat the results that have acted, or still can.
     may_repeat = any(
         each.state is not DeliveryState.LOST or is_owed(each.result) for each in history.deliveries
     )
-    if history.payload is None or may_repeat:
+    if history.payload is None or may_repeat or history.indirect_effects:
         return ""
-    return f"hourglass workflow execute {quote(history.workflow)} --input 0x{history.payload.hex()}"
+    return f"{EXECUTE_COMMAND} {quote(history.workflow)} --input 0x{history.payload.hex()}"
 
 
 def _dismiss_command(history: EventHistory) -> str:

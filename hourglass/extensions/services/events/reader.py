@@ -21,6 +21,7 @@ from hourglass.extensions.services.events.facts import (
     EventHistory,
     TriggerLog,
 )
+from hourglass.extensions.services.events.followers import Followers
 from hourglass.extensions.services.events.matching import MAX_SCHEDULES, EventGroup, EventMatcher, Matches
 from hourglass.extensions.services.events.memory import AccountMemory, LookupsSpentError
 from hourglass.extensions.services.events.needs import NeedReader
@@ -95,10 +96,22 @@ class AccountReader:
         await connections.search(await executions.list_versions(starts))
         deliveries = DeliveryReader(self.sources, window, memory, connections, open_window)
         upstream = UpstreamReader(self.sources, window, memory, latest.creator, first)
+        overviews = {each.schedule: each for each in schedules}
         needs = NeedReader(
-            self.sources, window, memory, latest, executions, deliveries, upstream, matches.dismissals
+            self.sources,
+            window,
+            memory,
+            latest,
+            executions,
+            deliveries,
+            upstream,
+            matches.dismissals,
+            overviews,
         )
-        audit = _Audit(window, memory, latest, matches, executions, deliveries, needs, frozenset(urgent))
+        followers = Followers(await self.sources.list_every_schedule(), window.chain.state_machine, latest)
+        audit = _Audit(
+            window, memory, latest, matches, executions, deliveries, needs, followers, frozenset(urgent)
+        )
         entries, blind_spots = await audit.run(), []
         if len(schedules) > MAX_SCHEDULES:
             blind_spots.append(
@@ -135,6 +148,7 @@ class _Audit:
     executions: ExecutionReader
     deliveries: DeliveryReader
     needs: NeedReader
+    followers: Followers
     urgent: frozenset[bytes]
     histories: dict[TriggerLog, EventHistory] = field(default_factory=dict)
     _throttle: LoopThrottle = field(default_factory=LoopThrottle)
@@ -195,6 +209,7 @@ class _Audit:
                     Need(Step.WAIT),
                     index,
                     executions,
+                    followed=self.followers.find(executions),
                     is_watched=matched.is_watched,
                     is_alone=counts[matched.log.transaction] == 1,
                     is_unread=is_unread,

@@ -13,7 +13,7 @@ from hourglass.extensions.services.sources import Window
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.records.event_log import REORG_DEPTH
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, Emitters, TopicFilter
-from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.identifiers import BlockNumber
 
 T = TypeVar("T")
 
@@ -117,7 +117,7 @@ class Trail(Generic[T]):
 
 async def follow_executions(
     window: Window,
-    emitter: Address,
+    emitter: Emitters,
     kinds: tuple[bytes, ...] | None,
     trails: Mapping[bytes, Trail[T]],
     convert: Callable[[ChainLog], T | None],

@@ -16,6 +16,8 @@ from hourglass.extensions.services.rules.outlook import NOTE
 from hourglass.reasons import Reason
 
 SHORT_DIGITS = 12
+EXECUTE_COMMAND = "hourglass workflow execute"
+"""Unlike a retry, this command starts an execution that the event's schedule does not record."""
 GAP_ADVICE = (
     "`hourglass status --watch` continues with each reading, and so does each run that keeps its cache."
 )
@@ -75,6 +77,12 @@ def advise_on_loss(event: ServiceEvent) -> str:
         return (
             f"First dismiss the event with `{event.dismiss_command}`, which shows what has acted. "
             "Then do the rest by hand, if it is still needed."
+        )
+    if event.retry_command.startswith(EXECUTE_COMMAND):
+        return (
+            f"First dismiss the event with `{event.dismiss_command}`, which shows what has acted. If the work is still "
+            f"needed, remove the cause and run `{event.retry_command}`. A trust policy that lists starters must list "
+            "your account before that."
         )
     return f"Remove the cause, and retry it with `{event.retry_command}`, or dismiss it with `{event.dismiss_command}`."
 
