@@ -16,8 +16,8 @@ from agent.conditions.condition import (
     evaluate_condition,
     require_recent_view,
 )
-from agent.conditions.event_search import EventSearch, SearchCache
-from agent.conditions.wait_history import WaitHistory, has_undated_part
+from agent.conditions.event_search import EventSearch, FoundEvents, SearchCache
+from agent.conditions.wait_history import WaitHistory, find_block_of, has_undated_part
 from agent.conditions.wait_window import RECENT_BLOCKS, Window, WindowSearch
 from agent.handlers import Handlers, Invocation
 from agent.reading.read_point import ReadBlock, ReadPoint, fetch_block, first_block_at_or_after
@@ -27,6 +27,7 @@ from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.lapsing import WindowTerms, list_least_waits, read_lifetimes
 from hourglass.workflow.conditions.stored_waits import (
     LAPSED_RESULTS,
     EndedWait,
@@ -35,11 +36,14 @@ from hourglass.workflow.conditions.stored_waits import (
     ended_wait_of,
     wait_of,
 )
-from hourglass.workflow.conditions.trigger_conditions import Condition, is_dynamic
+from hourglass.workflow.conditions.trigger_conditions import Condition, TimeThreshold, is_dynamic, leaves_of
 from hourglass.workflow.conditions.trigger_encoding import with_computed
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ChainTime
+
+NO_END = 2**64
+"""A time that no block reaches."""
 
 
 async def evaluate_with_wait(
@@ -79,19 +83,20 @@ class TimedWaits:
         if self.identity.confirmations:
             number = BlockNumber(max(view.started_block, view.block - self.identity.confirmations))
             confirmed = await fetch_block(number, self.chain)
-        window = await self._find_window(code.request.slot, view, wait, confirmed)
-        first = self._as_first_attempt(code, window, started)
+        stated = await self._find_stated_window(code.request.slot, view, wait, confirmed)
+        first = self._as_first_attempt(code, stated, started)
         condition = await self._load_condition(first, wait)
         if isinstance(condition, Rejection):
             return condition
-        held = await self._find_held(first, condition, window, started, confirmed)
+        window, logs = await self._prolong(stated, first, condition, confirmed)
+        held = await self._find_held(first, condition, window, logs, started, confirmed)
         needs_no_handler = window.has_passed if held is None else wait.form is WaitForm.BOOL
         if needs_no_handler and not is_dynamic(wait.condition):
             # Only the operator's code can refuse a third party's workflow, and this call fails unless it has this one.
             await self.handlers.compute_condition(first)
         if held is not None and wait.form is WaitForm.BOOL:
-            # Only False conflicts with True, and no operator signs it before the window has passed.
-            return ConditionMet(dated_at=window.end if view.attempt == 1 else None, result=BOOL.encode(True))
+            # Only False conflicts with True, and no operator signs it before the `timeout` has passed.
+            return ConditionMet(dated_at=stated.end if view.attempt == 1 else None, result=BOOL.encode(True))
         if held is not None:
             return ConditionMet(
                 held_since=held if held.block > started.block else started, dated_at=held.time
@@ -104,14 +109,43 @@ class TimedWaits:
                 return Rejection(Reason.EVENT_TOO_OLD, detail)
             return ConditionMet(result=LAPSED_RESULTS[wait.form])
         await require_recent_view(self.chain, view.as_of)
-        detail = f"{describe_wait(condition)}. It ends in {max(0, window.end - view.as_of)} s."
+        ending = (
+            "Its timeout has passed, but a time, a block or a delivery keeps the window open."
+            if stated.has_passed
+            else f"Its timeout ends in {max(0, stated.end - view.as_of)} s."
+        )
+        detail = f"{describe_wait(condition)}. {ending}"
         return Rejection(Reason.CONDITION_UNMET, detail, not_before=ChainTime(0))
+
+    async def _prolong(
+        self, stated: Window, first: Invocation, condition: Condition, confirmed: ReadBlock
+    ) -> tuple[Window, FoundEvents | None]:
+        """Keep the window open for the parts that may not lapse yet. Also return the logs, if they were needed."""
+        results, timeout_s = first.request.dependency_results, stated.end - stated.start.time
+        lifetimes = read_lifetimes(results, first.snapshot.phases)
+        if not stated.has_passed or max(list_least_waits(condition, lifetimes), default=0) <= timeout_s:
+            return stated, None
+        logs = await self._search(first).find(condition, confirmed.block)
+        came_at: dict[Condition, int] = {}
+        for leaf in leaves_of(condition):
+            if isinstance(leaf, TimeThreshold):
+                time = ChainTime(leaf.timestamp)
+                came = await first_block_at_or_after(time, stated.start, confirmed, self.chain)
+            elif (number := find_block_of(leaf, logs)) is not None and number <= confirmed.block:
+                came = await fetch_block(BlockNumber(max(number, stated.start.block)), self.chain)
+            else:
+                came = None
+            if came is not None:
+                came_at[leaf] = came.time
+        end = WindowTerms(stated.start.time, timeout_s, lifetimes, results, came_at).find_end(condition)
+        return await Window.find(stated.start, ChainTime(int(min(end, NO_END))), confirmed, self.chain), logs
 
     async def _find_held(
         self,
         first: Invocation,
         condition: Condition,
         window: Window,
+        logs: FoundEvents | None,
         started: ReadBlock,
         confirmed: ReadBlock,
     ) -> ReadBlock | None:
@@ -120,7 +154,8 @@ class TimedWaits:
         now = started if window.last.block < started.block else confirmed
         is_late = window.last.block < started.block - RECENT_BLOCKS and has_undated_part(condition)
         seen_at = started if is_late else window.last
-        logs = await self._search(first).find(condition, seen_at.block)
+        if logs is None:  # A second look at another chain could miss the delivery that has closed the window.
+            logs = await self._search(first).find(condition, seen_at.block)
         history = WaitHistory(condition, first.request.dependency_results, logs, seen_at)
         search = WindowSearch(self.chain, window, history)
         held = await search.find_first_moment(min(seen_at.block, now.block - RECENT_BLOCKS))
@@ -139,7 +174,7 @@ class TimedWaits:
         if (view := await self.chain.phase(execution_id, index)) is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         slot = request.slot._replace(execution_id=execution_id, phase_index=index, attempt=view.attempt)
-        window = await self._find_window(slot, view, wait, started)
+        stated = await self._find_stated_window(slot, view, wait, started)
         results = tuple(entry for entry in request.dependency_results if entry[0] in definition.dependencies)
         waiter = replace(
             code,
@@ -149,10 +184,11 @@ class TimedWaits:
             snapshot=replace(snapshot, view=view, phase=definition),
         )
         # A quorum has just computed the condition for the wait's last attempt, and has it in its caches.
-        first = self._as_first_attempt(waiter, window, _start_of(view) if is_prompt else started)
+        first = self._as_first_attempt(waiter, stated, _start_of(view) if is_prompt else started)
         condition = await self._load_condition(first, wait)
         if isinstance(condition, Rejection):
             return condition
+        window, _ = await self._prolong(stated, first, condition, started)
         logs = await self._search(first).find(condition, window.last.block)
         search = WindowSearch(self.chain, window, WaitHistory(condition, results, logs, seen_at=None))
         oldest_time = ChainTime(started.time - ended.max_age_s)
@@ -171,16 +207,13 @@ class TimedWaits:
         read = await fetch_block(held.block, self.chain) if held is not None and is_recent else None
         return ConditionMet(None if event is None else to_seen_event(event), read)
 
-    async def _find_window(
+    async def _find_stated_window(
         self, slot: ObservationSlot, view: PhaseView, wait: StoredWait, confirmed: ReadBlock
     ) -> Window:
+        """Return the window that the `timeout` gives, which is the shortest for any condition."""
         number = await self.searched.find_first_attempt_start(slot, view, self.chain)
         start = _start_of(view) if number == view.started_block else await fetch_block(number, self.chain)
-        end = ChainTime(start.time + wait.window_s)
-        after = await first_block_at_or_after(ChainTime(end + 1), start, confirmed, self.chain)
-        if after is None:
-            return Window(start, end, confirmed, has_passed=False)
-        return Window(start, end, ReadBlock(BlockNumber(after.block - 1), end), has_passed=True)
+        return await Window.find(start, ChainTime(start.time + wait.window_s), confirmed, self.chain)
 
     async def _load_condition(self, first: Invocation, wait: StoredWait) -> Condition | Rejection:
         """Return the wait's condition, with the part that the workflow's code computes."""

@@ -69,10 +69,8 @@ class WaitHistory:
     ) -> bool:
         if isinstance(leaf, TimeThreshold):
             return leaf.timestamp <= moment.time
-        if isinstance(leaf, BlockThreshold):
-            return leaf.number <= moment.block
-        log = self.logs.get(leaf if isinstance(leaf, ChainEvent) else leaf.event)
-        return log is not None and log.block <= moment.block
+        number = find_block_of(leaf, self.logs)
+        return number is not None and number <= moment.block
 
     def _is_delivered_elsewhere(self, leaf: ResultDelivered, moment: ReadBlock) -> bool | None:
         """No block dates such a delivery, but one that is still missing was always missing."""
@@ -97,6 +95,18 @@ class WaitHistory:
     def awaited_logs(self) -> FoundEvents:
         """The logs of the events that can make the condition true, unlike one under `not_`."""
         return {event: self.logs[event] for event in _wanted_events(self.condition) if event in self.logs}
+
+
+def find_block_of(leaf: Condition, logs: FoundEvents) -> int | None:
+    """Return an awaited block, or the block of an event or a delivery that has been found. Otherwise return None."""
+    match leaf:
+        case BlockThreshold(number):
+            return number
+        case ChainEvent() | ResultDelivered():
+            log = logs.get(leaf if isinstance(leaf, ChainEvent) else leaf.event)
+            return None if log is None else log.block
+        case _:
+            return None
 
 
 def has_undated_part(condition: Condition) -> bool:

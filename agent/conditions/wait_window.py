@@ -24,6 +24,14 @@ class Window:
     """The latest of these blocks. Once the window has passed, its time is the window's end."""
     has_passed: bool
 
+    @classmethod
+    async def find(cls, start: ReadBlock, end: ChainTime, confirmed: ReadBlock, chain: Chain) -> "Window":
+        """Return the window with this end, as far as the confirmed block."""
+        after = await first_block_at_or_after(ChainTime(end + 1), start, confirmed, chain)
+        if after is None:
+            return cls(start, end, confirmed, has_passed=False)
+        return cls(start, end, ReadBlock(BlockNumber(after.block - 1), end), has_passed=True)
+
 
 @dataclass(slots=True)
 class WindowSearch:

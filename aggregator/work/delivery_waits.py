@@ -7,6 +7,7 @@ from hourglass.chain.executions.authorization import Accounts
 from hourglass.chain.executions.objections import Objections
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.workflow.conditions.forms import NEVER
+from hourglass.workflow.conditions.lapsing import can_lapse, has_negated_wait, read_lifetimes
 from hourglass.workflow.conditions.stored_waits import is_open_ended_wait, wait_of
 from hourglass.workflow.conditions.trigger_conditions import (
     Condition,
@@ -41,22 +42,25 @@ class DeliveryWait:
     async def is_pending(self) -> bool:
         """Return True while the timeout must wait for a delivery. Another attempt would only wait again."""
         phase = self.terms.phase
-        if (wait := wait_of(phase)) is None or not is_open_ended_wait(phase):
-            return False
+        if (wait := wait_of(phase)) is None or has_negated_wait(wait.condition):
+            return False  # A negated part may end the window before the delivery comes.
+        results = self.terms.dependency_results
+        lifetimes = read_lifetimes(results, self.definition.phases)
         head = await self.chain.head()
         missing = [
             leaf
             for leaf in leaves_of(wait.condition)
             if isinstance(leaf, ResultDelivered)
             and leaf.chain_id is None
-            and dict(self.terms.dependency_results).get(leaf.phase_index) is not None
+            and dict(results).get(leaf.phase_index) is not None
+            and (is_open_ended_wait(phase) or not can_lapse(leaf, lifetimes))
             and not await self._is_delivered(leaf.phase_index, head)
         ]
 
         def settle(leaf: Condition) -> Condition:
             return NEVER if leaf in missing else leaf
 
-        outcome = evaluate_from_results(map_leaves(wait.condition, settle), self.terms.dependency_results)
+        outcome = evaluate_from_results(map_leaves(wait.condition, settle), results)
         return bool(missing) and outcome is False and not await self._is_left_to_resume(head)
 
     async def _is_delivered(self, index: PhaseIndex, head: Block) -> bool:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 from decimal import Decimal
+from math import inf
 
 from meaning.sources import Verdict
 from support.chain.backends import MEMBERS, OTHER_SET_ID, operator_rows
@@ -25,6 +26,7 @@ from hourglass.localnet.deployment import LOCAL_AVS
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.workflow.conditions.lapsing import WindowTerms
 from hourglass.workflow.conditions.stored_waits import LAPSED_RESULTS, decode_whole_condition, wait_of
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
@@ -140,8 +142,9 @@ class Execution:
             if is_dynamic(condition):
                 condition = with_computed(condition, await python_worker.compute_condition(flow, request))
             if not self._holds(condition, results):
-                lapsed = wait and LAPSED_RESULTS.get(wait.form)
-                return lapsed and self._certify(started, lapsed)
+                if wait is None or WindowTerms(0, 0, {}, results, {}).find_end(condition) == inf:
+                    return None
+                return self._certify(started, LAPSED_RESULTS[wait.form])
             result = await python_worker.perform(flow, request)
         except HandlerError as error:
             if phase.name in self.scenario.failing and phase.name in self.inputs:

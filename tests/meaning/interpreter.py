@@ -14,6 +14,7 @@ from meaning.programs import (
     Found,
     Function,
     Not,
+    Scenario,
     Wait,
     leaves,
     named_phases,
@@ -101,7 +102,10 @@ class Interpreter:
                 return (world.value(step.name),)
             if is_skippable and self.was_waiting(step, ends, world):
                 return SKIPPED
-        elif is_skippable and not self.is_still_waiting(step, ends):
+        elif self.is_still_waiting(step, ends):
+            if step.on_failure in self.steps:
+                return STOPPED  # A fallback replaces only the handler.
+        elif is_skippable:
             return SKIPPED
         if step.on_failure in self.steps:
             return self.resolve(self.steps[step.on_failure], ends, world, started)
@@ -116,8 +120,12 @@ class Interpreter:
         return self.has_rules_2 and step.kind in BRANCHES and bool(waits) and is_certain
 
     def is_still_waiting(self, step, ends):
-        """True if the results allow an open-ended wait to end. If it does not, its attempts fail."""
-        return self.is_open_ended(step) and self.is_met(step, ends, Eventful())
+        """True if a time or a block would still make a branch's condition true. It never lapses, so attempts fail."""
+        waits = (leaf for leaf, _ in leaves(step.condition) if isinstance(leaf, Wait))
+        certain = frozenset(leaf.number for leaf in waits if leaf.spelling in ("time", "block"))
+        if not (self.has_rules_2 and step.kind in BRANCHES and certain):
+            return False
+        return self.is_met(step, ends, KnownWorld(Scenario({}, happening=certain)))
 
     def is_refuted(self, branch, ends, world):
         """True if the branch's condition is false, so that its `otherwise` runs."""

@@ -49,6 +49,7 @@ def compile_phases(phases):
     ("condition", "form"),
     [
         ("at_time(5)", WaitForm.OPEN_ENDED),
+        ("not_(not_(at_time(5)))", WaitForm.OPEN_ENDED),
         ("all_of(n > 5, any_of(at_block(5), delivered(owed)))", WaitForm.OPEN_ENDED),
         ("delivered(expiring)", WaitForm.PLACEHOLDER),
         (f"delivered(expiring), {DELIVERS}", WaitForm.BOOL),
@@ -143,15 +144,30 @@ def test_a_phase_follows_a_waiting_branch_whose_handler_may_fail_by_the_result_o
     assert decode_whole_condition(phases["last"]) == ResultCompare(3, Comparison.EQUAL, 1)
 
 
-def test_a_fallback_replaces_the_handler_of_a_branch_that_waits():
-    phases = compile_phases("act = when(PAID, timeout=60, on_failure='spare'); spare = immediate(timeout=60)")
-    assert (phases["act"].fallback, phases["spare"].dependencies) == (5, (3,))
+@pytest.mark.parametrize("operator_set", [1, 2])
+@pytest.mark.parametrize("condition", ["PAID", "at_time(5)", "at_block(5)", "delivered(owed)"])
+def test_a_fallback_replaces_the_handler_of_a_branch_that_waits(condition, operator_set):
+    phases = compile_phases(
+        f"act = when({condition}, after=[owed], timeout=60, on_failure='spare'); "
+        f"spare = immediate(after=[owed], timeout=60, operator_set={operator_set})"
+    )
+    assert (phases["act"].fallback, phases["spare"].dependencies) == (5, (1, 3))
+    assert (wait_of(phases["act"]), phases["act_wait"].fallback) == (None, None)
+
+
+def test_an_attempt_outlasts_the_expiring_call_that_it_awaits():
+    phase = compile_phases("act = when(delivered(expiring), timeout=60)")["act"]
+    assert (wait_of(phase).window_s, phase.timeout_s) == (60, 600)
 
 
 @pytest.mark.parametrize(
     ("phases", "remedy"),
     [
         ("a = when(delivered(owed), timeout=60); b = otherwise(a)", "from a function"),
+        (
+            "a = when(at_time(5), timeout=60, on_failure='c'); b = otherwise(a); c = immediate(timeout=60)",
+            "from a function",
+        ),
         ("a = immediate(timeout=60, on_failure='b'); b = when(PAID, timeout=60)", "with `conditional`"),
     ],
 )
@@ -184,6 +200,28 @@ def test_validate_warns_where_an_outage_can_skip_a_phase(rules, phases, remedy):
         findings = find_meaning_warnings(load(phases).flow)
         texts = [finding.text for finding in findings if finding.rule == "skipped_by_outage"]
     assert [remedy in text for text in texts] == ([True] if remedy else [])
+
+
+@pytest.mark.parametrize(
+    ("condition", "warns"),
+    [
+        ("delivered(value)", True),
+        ("any_of(delivered(value), PAID)", True),
+        ("lambda ctx: delivered(value)", True),
+        ("lambda ctx: at_time(ctx.result(value))", False),
+        ("delivered(owed)", False),
+        ("delivered(expiring)", False),
+    ],
+)
+def test_validate_warns_if_the_late_delivery_of_a_value_skips_an_owed_call(condition, warns):
+    phases = f"""
+@flow.immediate(timeout='1m', deliver_to={"0x" + "d7" * 20!r})
+async def value(ctx: Context) -> int: ...
+@flow.when({condition}, timeout='1h', {DELIVERS}, calls_expire='never')
+async def pay(ctx: Context) -> Call: ...
+"""
+    flow = load("last = join([n])", helpers=CALLS + phases).flow
+    assert ("skipped_by_outage" in {finding.rule for finding in find_meaning_warnings(flow)}) is warns
 
 
 @pytest.mark.parametrize(("payload", "ran"), [(b"ab", "act"), (b"", "rest")])

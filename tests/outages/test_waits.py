@@ -1,12 +1,13 @@
 """A wait's outcome, and what its branch sees, do not depend on an outage."""
 
 import pytest
+from life.call_events import changed
 from life.chain import now
 from life.launch import HOUR, MINUTE
 
-from hourglass import Call, Context, all_of, any_of, at_time, call_returns_true, chain_event, not_
+from hourglass import Call, Context, all_of, any_of, at_time, call_returns_true, chain_event, delivered, not_
 from outages.actions import reboot_together, stopped
-from outages.outcomes import describe
+from outages.outcomes import assert_served, describe
 from outages.rig import COVER, FORWARDER, cover, play
 from outages.workflows import OWED, on_opened
 
@@ -112,6 +113,41 @@ def test_a_certified_wait_is_paid_after_an_outage_although_its_function_reads_st
         assert paid_and_rejected(world) == (1, 0), await describe(world)
 
     play(review(answer_within_an_hour, "2h", needs_event=True), script)
+
+
+LATE_SPELLINGS = {
+    "function": lambda approve: lambda ctx: delivered(approve),
+    "with an event": lambda approve: all_of(delivered(approve), chain_event(COVER, ANSWER)),
+}
+
+
+@pytest.mark.parametrize(
+    ("spelling", "on_failure"),
+    [pytest.param("function", "continue", marks=pytest.mark.soak), ("with an event", "continue")],
+)
+def test_an_owed_call_follows_a_delivery_that_is_later_than_all_attempts_of_its_wait(spelling, on_failure):
+    def build():
+        flow = on_opened("two-steps")
+
+        @flow.immediate(timeout="5m", **OWED)
+        async def approve(ctx: Context) -> Call:
+            return cover.approve(1)
+
+        @flow.when(LATE_SPELLINGS[spelling](approve), timeout="2m", on_failure=on_failure, **OWED)
+        async def pay(ctx: Context) -> Call:
+            return cover.pay(1)
+
+        return flow
+
+    async def script(world):
+        with changed(world.service, is_paused=True):
+            world.service.emit(1)
+            await world.stay_awake(MINUTE)
+            world.chain.emit(COVER, ANSWER, 1)
+            await world.stay_awake(25 * MINUTE)
+        await assert_served(world, cover.approve(1), cover.pay(1), within_s=2 * HOUR)
+
+    play(build, script)
 
 
 def test_a_certified_lapse_stands_in_a_resumed_execution():

@@ -114,6 +114,8 @@ class BranchWait:
     form: WaitForm
     waiter: PhaseIndex | None = None
     """The `bool` phase that waits for it, with the form BOOL."""
+    must_come: bool = False
+    """True if the compiler knows that no part of its condition can lapse."""
 
 
 @dataclass(frozen=True, slots=True)

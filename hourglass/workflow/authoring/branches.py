@@ -30,7 +30,6 @@ from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import refuting_results
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
 from hourglass.workflow.conditions.forms import NEVER, conjuncts, opposite
-from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
@@ -86,8 +85,8 @@ class BranchPhases(ConditionalPhases):
             operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
             threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
             timeout: The time limit of each attempt. Defaults to five minutes if earlier results decide the condition.
-                For a wait, it is the time after which the condition counts as false. A wait for only times, blocks
-                and owed calls never does.
+                For a wait, it is the time after which an event or a view call counts as false. A time, a block and an
+                owed call's delivery never do.
             reads_at: A phase that the condition compares. `ctx.chain` then reads the block in which that phase started,
                 so both can complete in one block. `calls_expire` counts from that block, and is required. The branch
                 then defaults to three attempts of a minute.
@@ -169,11 +168,11 @@ class BranchPhases(ConditionalPhases):
             raise DefinitionError(
                 f"the alternative of {branch.name!r} would run without a value to compare: remove `run_if_skipped`."
             )
-        if branch._wait and branch._wait.form is WaitForm.OPEN_ENDED and refuting_results(branch) == NEVER:
+        if branch._wait and branch._wait.must_come and refuting_results(branch) == NEVER:
             raise DefinitionError(
                 f"phase {branch.name!r} can have no `otherwise`: it waits for a time, a block or an owed call, which "
-                "must still come, so its `timeout` does not end the wait. To give up after that time, return the "
-                "condition from a function, as in `when(lambda ctx: delivered(pay), timeout=…)`."
+                "must still come, so its `timeout` does not end the wait. To give up at some time, return a limit "
+                "from a function, as in `lambda ctx: all_of(delivered(pay), not_(at_time(ctx.deadline)))`."
             )
         if self._rules < Rules.CHECKED and is_left_to_operators(branch._branch.own):
             raise DefinitionError(

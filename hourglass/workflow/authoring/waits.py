@@ -3,12 +3,15 @@
 A `Phase` keeps the whole condition and the timeout that its author gave it. Only its definition differs:
 
     Awaited                                 The definition has
-    times, blocks and owed calls            the wait in the branch's metadata, without an end
+    what cannot lapse, without a fallback   the wait in the branch's metadata, without an end
     other deliveries, for a plain number    the same with a window, after which the result is a placeholder
     anything else                           a `bool` phase that waits, and a branch that tests its result
+
+The form decides the cost. Which parts of a wait may lapse is the same in all forms: see `conditions/lapsing.py`.
 """
 
 from dataclasses import replace
+from math import isfinite
 from typing import Any
 
 from hourglass.errors import DefinitionError
@@ -20,15 +23,12 @@ from hourglass.workflow.authoring.phase_lists import Phases, stored_condition, w
 from hourglass.workflow.authoring.requirements import known_condition
 from hourglass.workflow.authoring.triggers import number_range
 from hourglass.workflow.conditions.forms import conjuncts, join_all
+from hourglass.workflow.conditions.lapsing import Lifetimes, can_lapse, list_least_waits
 from hourglass.workflow.conditions.stored_waits import EndedWait, StoredWait, WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
-    AllOf,
     Always,
-    AnyOf,
-    BlockThreshold,
     Condition,
     ResultDelivered,
-    TimeThreshold,
     TriggerError,
 )
 from hourglass.workflow.conditions.trigger_encoding import encode
@@ -51,8 +51,10 @@ def add_wait(phase: Phase[Any], earlier: Phases) -> list[Phase[Any]]:
     if phase._branch is None or not is_left_to_operators(phase._branch.own):
         return [phase]
     awaited = _awaited_part(known_condition(phase))
-    if phase.when is None and _must_come(awaited, earlier):
-        return [replace(phase, _wait=BranchWait(WaitForm.OPEN_ENDED))]
+    must_come = phase.when is None and not can_lapse(awaited, _list_lifetimes(earlier))
+    # A fallback starts after any missed deadline, so it would not wait unless another phase has waited.
+    if must_come and phase.settings.on_failure in ("fail", "continue"):
+        return [replace(phase, _wait=BranchWait(WaitForm.OPEN_ENDED, must_come=True))]
     if phase.when is None and _can_have_placeholder(phase, awaited):
         return [replace(phase, _wait=BranchWait(WaitForm.PLACEHOLDER))]
 
@@ -67,7 +69,7 @@ def add_wait(phase: Phase[Any], earlier: Phases) -> list[Phase[Any]]:
         trigger_condition=_encode_gates(phase),
         _awaits=known_condition(phase),
     )
-    wait = BranchWait(WaitForm.BOOL, waiter.index)
+    wait = BranchWait(WaitForm.BOOL, waiter.index, must_come)
     return [waiter, replace(phase, index=PhaseIndex(phase.index + 1), _wait=wait)]
 
 
@@ -102,9 +104,11 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
         marks += EARLIER_EVENTS_MARKER
     # An invalid timeout must stay invalid, so that `validate` reports it.
     has_margin = 0 < window_s <= MAX_TIMEOUT_S
+    least = list_least_waits(known_condition(branch) or Always(), _list_lifetimes(phases))
+    longest_s = int(max([window_s, *filter(isfinite, least)]))
     return replace(
         compiled,
-        timeout_s=window_s + CERTIFICATION_S if has_margin else branch.settings.timeout_s,
+        timeout_s=longest_s + CERTIFICATION_S if has_margin else branch.settings.timeout_s,
         trigger_condition=_encode_gates(branch),
         metadata=compiled.metadata + marks,
     )
@@ -140,18 +144,16 @@ def _encode_gates(branch: Phase[Any]) -> bytes:
         raise DefinitionError(f"phase {branch.name!r}: {error.detail}", error.rule) from error
 
 
-def _must_come(condition: Condition, earlier: Phases) -> bool:
-    """Return True if the condition comes to hold sooner or later, unless earlier results rule it out."""
-    match condition:
-        case AllOf(parts) | AnyOf(parts):
-            return all(_must_come(part, earlier) for part in parts)
-        case ResultDelivered(index):
-            producers = with_fallbacks(earlier[index], earlier) if index < len(earlier) else []
-            return bool(producers) and all(each.settings.calls_expire_s == OWED for each in producers)
-        case _:
-            return isinstance(condition, TimeThreshold | BlockThreshold) or not is_left_to_operators(
-                condition
-            )
+def _list_lifetimes(phases: Phases) -> Lifetimes:
+    """Return each phase's `calls_expire`. Operators read it from the result, which a fallback may have produced."""
+    lifetimes = {}
+    for phase in phases:
+        stated = [each.settings.calls_expire_s for each in with_fallbacks(phase, phases)]
+        if expiring := [lifetime_s for lifetime_s in stated if lifetime_s]:
+            lifetimes[phase.index] = max(expiring)
+        elif None not in stated:
+            lifetimes[phase.index] = OWED
+    return lifetimes
 
 
 def _can_have_placeholder(branch: Phase[Any], awaited: Condition) -> bool:

@@ -164,13 +164,42 @@ HISTORIES = st.builds(
 )
 
 
+def can_still_hold(part, chain, block, is_negated):
+    """Return False if a negated time, block or log has made the part false for good."""
+    match part:
+        case Not(inner):
+            return can_still_hold(inner, chain, block, not is_negated)
+        case AllOf(parts) | AnyOf(parts):
+            combine = all if isinstance(part, AllOf) != is_negated else any
+            return combine(can_still_hold(each, chain, block, is_negated) for each in parts)
+        case _:
+            return not is_negated or isinstance(part, CallReturnsTrue) or not chain.holds(part, block)
+
+
+def keeps_open(part, chain, block, is_negated=False):
+    """Return True if a time or a block that can still matter is missing at this block."""
+    match part:
+        case Not(inner):
+            return keeps_open(inner, chain, block, not is_negated)
+        case AllOf(parts) | AnyOf(parts):
+            is_missing = any(keeps_open(each, chain, block, is_negated) for each in parts)
+            return is_missing and can_still_hold(part, chain, block, is_negated)
+        case _:
+            is_certain = isinstance(part, TimeThreshold | BlockThreshold) and not is_negated
+            return is_certain and not chain.holds(part, block)
+
+
+def find_last_block(condition, chain):
+    return next(block for block in range(LAST, END) if not keeps_open(condition, chain, block))
+
+
 def held_in_window(condition, chain):
-    return any(chain.holds(condition, block) for block in range(FIRST, LAST + 1))
+    return any(chain.holds(condition, block) for block in range(FIRST, find_last_block(condition, chain) + 1))
 
 
 @given(CONDITIONS, HISTORIES)
 def test_without_an_outage_the_result_is_the_truth(condition, chain):
-    polls = [(block, FIRST) for block in range(FIRST, LAST + 2)]
+    polls = [(block, FIRST) for block in range(FIRST, find_last_block(condition, chain) + 2)]
     assert asyncio.run(certify(condition, chain, polls)) is held_in_window(condition, chain)
 
 
@@ -178,9 +207,10 @@ def test_without_an_outage_the_result_is_the_truth(condition, chain):
 def test_after_any_outages_true_means_that_the_whole_condition_held_at_one_block(
     condition, chain, awake, back
 ):
-    polls = [*((block, FIRST) for block in sorted(awake)), (back + 2, back)]
+    last = find_last_block(condition, chain)
+    polls = [*((block, FIRST) for block in sorted(awake)), (max(back, last) + 2, back)]
     result, truth = asyncio.run(certify(condition, chain, polls)), held_in_window(condition, chain)
     if not any(isinstance(leaf, CallReturnsTrue) for leaf in leaves_of(condition)):
         assert result is truth
     elif result:
-        assert truth or (back > LAST + RECENT_BLOCKS and chain.holds(condition, back))
+        assert truth or (back > last + RECENT_BLOCKS and chain.holds(condition, back))

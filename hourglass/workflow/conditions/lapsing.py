@@ -1,0 +1,127 @@
+"""Decides which parts of a branch's wait may lapse, and so when its window ends. This module does no I/O.
+
+A part *lapses* if it counts as false because it has not come within the window. Times, blocks and the deliveries of
+owed calls must still come, and an expiring call can be delivered until it expires. To let such a part lapse would turn
+an outage into a decision, so the window stays open for it, however the condition is written. The compiler applies this
+rule only to choose a cheaper form. Operators apply it to the condition that they evaluate.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from math import inf
+
+from hourglass.workflow.call_marks import is_owed_phase
+from hourglass.workflow.conditions.forms import opposite
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    AnyOf,
+    BlockThreshold,
+    Condition,
+    Not,
+    ResultDelivered,
+    TimeThreshold,
+)
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
+from hourglass.workflow.conditions.waiting import is_left_to_operators
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.streams.actions import OWED, split_terms
+
+Results = Sequence[tuple[PhaseIndex, bytes | None]]
+Lifetimes = Mapping[PhaseIndex, int]
+"""The lifetime of the calls of each phase that states `calls_expire`, in seconds, or OWED."""
+
+
+def read_lifetimes(results: Results, phases: Sequence[PhaseDefinition]) -> Lifetimes:
+    """Return the lifetimes that the results state. One without calls states none, but is delivered like them."""
+    lifetimes = {}
+    for index, result in results:
+        if (terms := split_terms(result or b"")[0]) is not None:
+            lifetimes[index] = terms.lifetime_s
+        elif result == b"" and is_owed_phase(phases[index]):
+            lifetimes[index] = OWED
+    return lifetimes
+
+
+def least_wait_s(part: Condition, lifetimes: Lifetimes) -> float:
+    """Return the time from a wait's start in which this leaf, or negated leaf, does not lapse. It may be infinite."""
+    match part:
+        case TimeThreshold() | BlockThreshold():
+            return inf
+        case ResultDelivered(index) if index in lifetimes:
+            # A call is older than a wait for it, so it has expired after this time.
+            return inf if lifetimes[index] == OWED else lifetimes[index]
+        case _:
+            return 0
+
+
+def list_least_waits(condition: Condition, lifetimes: Lifetimes) -> list[float]:
+    """Return `least_wait_s` for each part that results do not decide."""
+    return [least_wait_s(part, lifetimes) for part in _literals(condition) if is_left_to_operators(part)]
+
+
+def can_lapse(condition: Condition, lifetimes: Lifetimes) -> bool:
+    """Return False if everything for which the condition waits must still come."""
+    return any(least_s < inf for least_s in list_least_waits(condition, lifetimes))
+
+
+def has_negated_wait(condition: Condition) -> bool:
+    """Return True if something other than a result can rule the condition out."""
+    return any(isinstance(part, Not) and is_left_to_operators(part) for part in _literals(condition))
+
+
+@dataclass(frozen=True, slots=True)
+class WindowTerms:
+    """What decides the end of one wait's window. Every operator finds the same end, whenever it looks."""
+
+    started_at: int
+    timeout_s: int
+    lifetimes: Lifetimes
+    results: Results
+    came_at: Mapping[Condition, int]
+    """For each time, block, event and delivery that has come, the time of the window's first block that shows it."""
+
+    def find_end(self, condition: Condition) -> float:
+        """Return the time at which the window ends, or infinity while a part that must come is missing."""
+        return max(self.started_at + self.timeout_s, self._open_until(condition))
+
+    def _open_until(self, condition: Condition) -> float:
+        match condition:
+            case Not(AllOf() | AnyOf() | Not() as part):
+                return self._open_until(opposite(part))
+            case AllOf(parts) | AnyOf(parts):
+                until = max(map(self._open_until, parts))
+            case _:
+                least_s, came_at = least_wait_s(condition, self.lifetimes), self.came_at.get(condition, inf)
+                until = min(came_at, self.started_at + least_s)
+                if least_s == inf and isinstance(condition, ResultDelivered):
+                    until += self.timeout_s  # The other parts may be an answer to the call.
+        return min(until, self._ruled_out_at(condition))
+
+    def _ruled_out_at(self, condition: Condition) -> float:
+        """Return the time from which the condition can never hold again, or infinity."""
+        if evaluate_from_results(condition, self.results) is False:
+            return self.started_at
+        match condition:
+            case Not(AllOf() | AnyOf() | Not() as part):
+                return self._ruled_out_at(opposite(part))
+            case Not(leaf):
+                return self.came_at.get(leaf, inf)
+            case AllOf(parts):
+                return min(map(self._ruled_out_at, parts))
+            case AnyOf(parts):
+                return max(map(self._ruled_out_at, parts))
+            case _:
+                return inf
+
+
+def _literals(condition: Condition) -> Iterator[Condition]:
+    """Yield the condition's leaves, each under `Not` if an odd number of negations encloses it."""
+    match condition:
+        case Not(AllOf() | AnyOf() | Not() as part):
+            yield from _literals(opposite(part))
+        case AllOf(parts) | AnyOf(parts):
+            for each in parts:
+                yield from _literals(each)
+        case _:
+            yield condition
