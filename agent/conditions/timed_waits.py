@@ -34,6 +34,7 @@ from hourglass.workflow.conditions.stored_waits import (
     StoredWait,
     WaitForm,
     ended_wait_of,
+    has_unreadable_wait,
     wait_of,
 )
 from hourglass.workflow.conditions.trigger_conditions import Condition, TimeThreshold, is_dynamic, leaves_of
@@ -50,6 +51,12 @@ async def evaluate_with_wait(
     code: Invocation, chain: Chain, handlers: Handlers, identity: Identity, searched: SearchCache
 ) -> ConditionMet | Rejection:
     """Evaluate a phase's condition, and then the wait in its metadata. Raises HandlerError, ChainError."""
+    if has_unreadable_wait(phase := code.snapshot.phase):
+        detail = (
+            f"Phase {phase.name!r} has a wait that this agent cannot read: upgrade the agent, or ask the author to "
+            "register the workflow again."
+        )
+        return Rejection(Reason.UNKNOWN_WORKFLOW, detail)
     met = await evaluate_condition(code, chain, handlers, identity, searched)
     if isinstance(met, Rejection):
         return met

@@ -26,6 +26,10 @@ RELEASE_MARKER = b"\xffrelease"
 """The bytes that mark a release digest in a phase's metadata. The marker and the digest come last. The marker starts
 with a byte that UTF-8 text never contains.
 """
+NEEDS_NEWER_AGENT = RELEASE_MARKER + b"no release: needs a newer agent."
+"""Ends the metadata of a phase that agents of release 0.9.0 and earlier would run wrongly, even with a gRPC performer.
+They take it for the digest of a release that nobody can publish, and so refuse the whole workflow.
+"""
 
 _REDUCER_SUFFIX = re.compile(rb"(.*) release=([0-9a-f]{64})", re.DOTALL)
 _PLAIN_TICKS_ABI = ("uint256", "uint256")
@@ -95,7 +99,7 @@ def _split(phase: PhaseDefinition) -> tuple[bytes, bytes | None]:
     """
     metadata = phase.metadata
     if not PLANS[phase.phase_type].ticks:
-        if metadata[:-DIGEST_BYTES].endswith(RELEASE_MARKER):
+        if metadata[:-DIGEST_BYTES].endswith(RELEASE_MARKER) and not metadata.endswith(NEEDS_NEWER_AGENT):
             return metadata[: -DIGEST_BYTES - len(RELEASE_MARKER)], metadata[-DIGEST_BYTES:]
         return metadata, None
     try:

@@ -9,12 +9,16 @@ from meaning import sources
 from meaning.comparison import build, following
 from meaning.execution import OPERATOR_SET
 from meaning.generators import any_workflows, ordinary_workflows
+from meaning.test_known_cases import load
+from meaning.test_waits import CALLS
 from support.effort import EFFORT, share
 from support.released_code import RELEASES, run_released, unpack_release
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.gate_checks import find_faults
+from hourglass.workflow.conditions.stored_waits import WaitForm, wait_of
+from hourglass.workflow.release import release_of, with_release
 from hourglass.workflow.rules import Rules
 
 VERSION_0_9 = next(commit for commit in RELEASES if commit.startswith("e86bcb3c"))
@@ -39,6 +43,17 @@ print(json.dumps(hashes))
 """
 
 
+READ_RELEASE = """
+import sys, types
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.release import release_of
+
+for metadata in sys.argv[1:]:
+    phase = types.SimpleNamespace(phase_type=PhaseType.CONDITIONAL, metadata=bytes.fromhex(metadata))
+    print(release_of(types.SimpleNamespace(phases=[phase])) is not None)
+"""
+
+
 def compile_today(source, rules):
     """Return the definition's hash, or None for a refusal, and whether the build is marked as a correction."""
     with following(rules):
@@ -56,6 +71,29 @@ def had_lost_join(source):
     with following(Rules.UNSTATED), pytest.raises(DefinitionError, match="it can deliver its result even if"):
         build(source)
     return any(fault.rule in ("never_runs", "ignores_skip") for fault in faults)
+
+
+@pytest.mark.processes
+def test_an_agent_of_0_9_0_takes_a_waiting_phase_for_a_release_that_it_lacks(tmp_path):
+    """It would otherwise find the stored condition true, and sign what a gRPC performer returns."""
+    with following(Rules.CHECKED):
+        conditions = "at_time(5)", "delivered(expiring)", "PAID"
+        flows = [load(f"act = when({each}, timeout=60)", helpers=CALLS).flow.compile() for each in conditions]
+    waiting = [phase for flow in flows for phase in flow.phases if wait_of(phase)]
+    assert [wait_of(phase).form for phase in waiting] == [
+        WaitForm.OPEN_ENDED,
+        WaitForm.PLACEHOLDER,
+        WaitForm.BOOL,
+    ]
+    code, listed = unpack_release(VERSION_0_9, tmp_path), (phase.metadata.hex() for phase in waiting)
+    assert run_released(code, READ_RELEASE, *listed).split() == ["True"] * 3
+    for flow in flows:
+        released = with_release(flow, b"r" * 32)
+        assert (release_of(flow), release_of(released), with_release(released, None)) == (
+            None,
+            b"r" * 32,
+            flow,
+        )
 
 
 @pytest.mark.processes

@@ -36,6 +36,7 @@ from hourglass.workflow.conditions.waiting import assuming_waits, is_left_to_ope
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, SKIPPABLE_MARKER, PhaseDefinition
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.release import NEEDS_NEWER_AGENT
 from hourglass.workflow.streams.actions import OWED
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 
@@ -110,7 +111,7 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
         compiled,
         timeout_s=longest_s + CERTIFICATION_S if has_margin else branch.settings.timeout_s,
         trigger_condition=_encode_gates(branch),
-        metadata=compiled.metadata + marks,
+        metadata=compiled.metadata + marks + NEEDS_NEWER_AGENT,
     )
 
 

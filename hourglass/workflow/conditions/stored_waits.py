@@ -80,6 +80,11 @@ def wait_of(phase: PhaseDefinition) -> StoredWait | None:
     return _decode_wait(phase.metadata, phase.dependencies)
 
 
+def has_unreadable_wait(phase: PhaseDefinition) -> bool:
+    """Return True if the phase has a wait that is malformed, or of a form that a later release has added."""
+    return WAIT_MARKER in phase.metadata and wait_of(phase) is None
+
+
 def ended_wait_of(phase: PhaseDefinition) -> EndedWait | None:
     """Return the wait that another phase has done for this one, or None."""
     fields = phase.metadata.partition(AFTER_WAIT_MARKER)[2]

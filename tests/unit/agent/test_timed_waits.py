@@ -309,5 +309,8 @@ def test_neither_a_wait_nor_its_branch_is_speculative():
 
 
 @given(st.binary(max_size=40))
-def test_a_malformed_wait_counts_as_none(fields):
-    assert wait_of(replace(WAITER, metadata=WAIT_MARKER + fields)) is None
+@example(b"\x03" + WAITER.metadata.removeprefix(WAIT_MARKER)[1:])
+def test_a_phase_with_a_malformed_or_unknown_wait_is_refused(fields):
+    phase = replace(WAITER, metadata=WAIT_MARKER + fields)
+    assert wait_of(phase) is None
+    assert evaluate(EVENT, Market(200), phase=phase)[1].reason is Reason.UNKNOWN_WORKFLOW
