@@ -10,6 +10,7 @@ from typing import Any
 
 from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS
 from hourglass.operations.project.shared_forwarders import encode_phases, longest_age_s
+from hourglass.testing.argument_checks import wrong_kind_error
 from hourglass.testing.fakes.chain.consumers import (
     ConsumerReverted,
     ForwarderTerms,
@@ -108,6 +109,8 @@ def build_mock_consumers(
         address = to_address(key)
         if address not in consumers:
             raise ValueError(f"`consumers` contains {address}, but no phase has that address as `deliver_to`")
+        if not callable(act):
+            raise wrong_kind_error("consumers", act, "a dict of functions, such as `calls.append`")
         if inspect.iscoroutinefunction(act):
             raise ValueError(
                 f"the mock function for {address} must be synchronous: write it as `def`, not `async def`"

@@ -23,6 +23,7 @@ from functools import partial
 from typing import Any
 
 from hourglass.chain.encoding.call_batches import CallOutcome
+from hourglass.testing.argument_checks import require_kind
 from hourglass.workflow.encoding.abi_json import read_declarations
 from hourglass.workflow.encoding.abi_signatures import (
     SELECTOR_BYTES,
@@ -115,6 +116,7 @@ class StubContract:
 
 def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:
     """Build mock contracts from their specifications. Raises ValueError for an invalid function, event or value."""
+    require_kind("chain", specs, Mapping, "a dict of mocks by address")
     contracts: dict[Address, StubContract] = {}
     for address, spec in specs.items():
         contract = contracts.setdefault(to_address(address), StubContract(to_address(address)))
@@ -124,6 +126,7 @@ def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:
         if callable(spec):
             contract.history = partial(_build_at_block, address, spec)
             continue
+        require_kind("chain", spec, Mapping, "a dict in which each mock is a dict, a balance or a function")
         for signature, value in spec.items():
             if inspect.iscoroutinefunction(value):
                 raise ValueError(

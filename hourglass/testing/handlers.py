@@ -12,6 +12,13 @@ from agent.reading.read_limits import ReadBudget
 from hourglass.certificate.keyed_reduction import KeyAgreement, quorum_weights
 from hourglass.certificate.slots import ContractKind
 from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.testing.argument_checks import (
+    BYTES,
+    encode_payload,
+    require_kind,
+    require_phase,
+    wrong_kind_error,
+)
 from hourglass.testing.contract_answers import MockContracts, build_mock_contracts
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.stub_chain import ChainSpecs, StubChain, StubChains, build_mock_chains, mock_block_hash
@@ -21,7 +28,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Contract
 from hourglass.workflow.encoding.return_values import checking_tested_tuples
-from hourglass.workflow.encoding.value_codecs import Struct, payload_bytes
+from hourglass.workflow.encoding.value_codecs import Struct
 from hourglass.workflow.handler.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.handler.context import Context, EarlyStop
 from hourglass.workflow.handler.http_access import HttpSession
@@ -100,8 +107,19 @@ def context_for(
     Raises:
         HandlerError: A result does not match its phase's type (`HANDLER_WRONG_TYPE`).
         ValueError: `results` contains a phase that is not in `after`, `chain` is invalid, or a secret is undeclared.
+        TypeError: An argument is of the wrong kind, such as text for `payload`.
     """
+    require_phase(phase)
+    require_kind("results", results or {}, Mapping, "a dict of results by phase")
+    require_kind("trigger_data", trigger_data, BYTES | None, "bytes")
+    require_kind("operator", operator, BYTES, "an address of 20 bytes")
+    for name, number in (("tick", tick), ("block", block)):
+        require_kind(name, number, int, "an integer")
+    require_kind("time", time, int | float, "a Unix time in seconds")
+    for name, log in (("awaited", awaited), ("event", event)):
+        require_kind(name, log, SeenEvent | None, "an event from `logged`")
     for dependency in results or {}:
+        require_kind("results", dependency, Phase, "a dict whose keys are phases")
         if not any(dependency is other or dependency.name == other for other in phase.settings.after):
             raise ValueError(
                 f"phase {dependency.name!r} is not in the `after` of {phase.name!r}, which can't read its result"
@@ -123,7 +141,7 @@ def context_for(
         phase_index=phase.index,
         attempt=Attempt(1),
         tick=Tick(tick),
-        payload=payload_bytes(payload),
+        payload=encode_payload(payload),
         results={
             dependency.index: None for dependency in phase.settings.after if isinstance(dependency, Phase)
         }
@@ -188,6 +206,9 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
         ValueError: The phase has no reducer, or the operators within its `tolerance` of the value are no quorum.
         HandlerError: A value cannot be signed, such as a float (`HANDLER_WRONG_TYPE`), or the result is too large.
     """
+    require_phase(phase)
+    if isinstance(observations, Mapping):
+        raise wrong_kind_error("observations", observations, "a list of (value, stake) pairs")
     if phase.reducer is None:
         raise ValueError(f"phase {phase.name!r} has no reducer")
     value_type = phase.value_type

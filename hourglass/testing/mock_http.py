@@ -15,6 +15,7 @@ from agent.egress.secrets import BoundSecret
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.settings.secret_binding import CREDENTIAL_HEADERS, SecretBinding
+from hourglass.testing.argument_checks import require_kind, wrong_kind_error
 from hourglass.workflow.handler.permissions import Permissions
 
 MockHttp = (
@@ -47,6 +48,13 @@ class MockSecret:
     path_prefix: str | None = None
     basic_user: str | None = None
 
+    def __post_init__(self) -> None:
+        if not isinstance(self.value, str):
+            raise TypeError(f"a secret's value must be a string, not {type(self.value).__name__}")
+        for name in ("hosts", "headers", "query"):
+            if isinstance(names := getattr(self, name), str):
+                raise wrong_kind_error(name, names, "a list of names")
+
 
 def mock_egress(
     permissions: Permissions, http: MockHttp | None, secrets: Mapping[str, str | MockSecret] | None
@@ -56,6 +64,11 @@ def mock_egress(
     It applies an agent's default policy, but has no rate limits and retries without delay. Raises ValueError for a
     secret that the workflow does not declare.
     """
+    if not (http is None or callable(http) or isinstance(http, httpx.AsyncBaseTransport)):
+        raise wrong_kind_error(
+            "http", http, "a function that returns a response, or an async httpx transport"
+        )
+    require_kind("secrets", secrets or {}, Mapping, "a dict of values by name")
     if undeclared := sorted({*(secrets or ())} - {*permissions.secrets}):
         raise ValueError(f"{', '.join(undeclared)} is not in the workflow's `secrets`")
     if secrets and not permissions.hosts:
@@ -70,7 +83,7 @@ def mock_egress(
 
 
 def _bind(name: str, given: str | MockSecret, declared: Sequence[str]) -> BoundSecret:
-    secret = MockSecret(given) if isinstance(given, str) else given
+    secret = given if isinstance(given, MockSecret) else MockSecret(given)
     binding = SecretBinding(
         hosts=tuple(secret.hosts or declared),
         headers=tuple(secret.headers),

@@ -24,6 +24,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.localnet.default_stakes import scale_stakes
 from hourglass.localnet.node_files import new_account, operator_keys
+from hourglass.testing.argument_checks import require_kind
 from hourglass.testing.consumers import (
     ConsumerCallback,
     build_mock_consumers,
@@ -62,6 +63,9 @@ class MemoryNetwork(NetworkActions):
 
     A method that waits raises TimeoutError at once if a handler keeps failing on too many operators for a quorum. The
     error's `__cause__` is the handler's exception.
+
+    Every method raises TypeError for an argument of the wrong kind, such as a phase's name, and ValueError for a phase
+    that the execution lacks.
     """
 
 
@@ -122,7 +126,9 @@ async def memory_network(
 
     Raises:
         ValueError: An argument refers to an unknown operator, operator set, consumer or secret.
+        TypeError: An argument is of the wrong kind.
     """
+    _check_kinds(workflow, weights, aggregators, others or {}, faults, ecdsa_sets)
     tasks = tasks or workflow.has_only_tasks
     operator_accounts = [new_account() for _ in weights]
     submitters = [new_account() for _ in range(aggregators)]
@@ -168,7 +174,9 @@ async def memory_network(
         workflow_id = await _register_workflow(workflow, endpoint)
     hub = MemoryHub(Random(seed), faults or Faults())
     operators = tuple(account.address for account in operator_accounts)
-    network = MemoryNetwork(ledger, hub, endpoint, workflow_id, operators, collector=collector)
+    network = MemoryNetwork(
+        ledger, hub, endpoint, workflow_id, operators, collector=collector, _workflow=workflow
+    )
     network.consumer_errors = consumer_errors
     network.other_chains = {
         chain_id: OtherChain(MockChain(contracts, ledger, ledger.head.timestamp))
@@ -202,6 +210,28 @@ async def _register_workflow(workflow: Workflow, chain: MemoryChain) -> Workflow
     if definition.consumers:
         await set_consumers(sender, MemoryDeliveries(chain), registered, definition)
     return registered
+
+
+def _check_kinds(
+    workflow: Workflow,
+    weights: Sequence[int],
+    aggregators: int,
+    others: Mapping[int, Workflow],
+    faults: Faults | None,
+    ecdsa_sets: Collection[int],
+) -> None:
+    require_kind("workflow", workflow, Workflow, "a `Workflow`")
+    require_kind("weights", weights, Collection, "a list with one stake per operator")
+    for weight in weights:
+        require_kind("weights", weight, int, "a list of integers")
+    require_kind("aggregators", aggregators, int, "the number of aggregators")
+    require_kind("others", others, Mapping, "a dict of workflows by operator index")
+    for other in others.values():
+        require_kind("others", other, Workflow, "a dict of workflows")
+    require_kind("faults", faults, Faults | None, "a `Faults`")
+    require_kind("ecdsa_sets", ecdsa_sets, Collection, "a list of operator set numbers")
+    for number in ecdsa_sets:
+        require_kind("ecdsa_sets", number, int, "a list of operator set numbers")
 
 
 def _validate_overrides(

@@ -14,7 +14,10 @@ from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
+from hourglass.testing.argument_checks import BYTES, encode_payload, require_kind
+from hourglass.testing.event_triggers import build_starting_log
 from hourglass.testing.fakes.chain.calls import mock_approval
+from hourglass.testing.fakes.chain.ledger import THIRD_PARTY
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.handlers import logged
@@ -25,9 +28,10 @@ from hourglass.workflow.conditions.trigger_rules import build_trigger_data
 from hourglass.workflow.definition import is_stream_metadata
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Contract
-from hourglass.workflow.encoding.value_codecs import INT, Struct, encode_by_runtime_type, payload_bytes
+from hourglass.workflow.encoding.value_codecs import INT, Struct, encode_by_runtime_type
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, OperatorSetId, to_address
+from hourglass.workflow.limits import MAX_RESULT_BYTES
 from hourglass.workflow.schedules.terms import Overlap, Schedule
 from hourglass.workflow.starting_event import (
     AwaitedResult,
@@ -58,7 +62,7 @@ class NetworkActions(NetworkWaits):
             The ID of the new execution.
         """
         sender = TransactionSender(self.chain, ADMIN)
-        receipt = await sender.send(ExecuteWorkflow(self.workflow_id, payload_bytes(payload)))
+        receipt = await sender.send(ExecuteWorkflow(self.workflow_id, encode_payload(payload)))
         (started,) = receipt.started_executions
         if self.ledger.latest_block.state.forwarders:
             self.ledger.mine()  # The first tick reads the start block, and a forwarder needs that block's hash.
@@ -74,30 +78,52 @@ class NetworkActions(NetworkWaits):
 
         Returns:
             The ID of the new execution.
+
+        Raises:
+            ValueError: The rule belongs to another workflow, or the result is too long.
         """
+        require_kind("awaited", awaited, AwaitedResult, "the rule that `Workflow.after` returned")
+        if self._workflow.runs_by_itself and awaited not in self._workflow.awaited_results:
+            raise ValueError(
+                f"{self._workflow.name!r} does not start after phase {awaited.phase!r} of {awaited.workflow!r}: pass "
+                "the rule that its own `after` returned"
+            )
+        if len(encoded := encode_by_runtime_type(result)) > MAX_RESULT_BYTES:
+            raise ValueError(
+                f"the result has {len(encoded):,} bytes, but a phase can return at most {MAX_RESULT_BYTES:,}"
+            )
         event = awaited.event(ADMIN.address, self.chain.state_machine)
-        return await self._execute_for_event(
-            event.emitter, event.topics, encode_result_log_data(encode_by_runtime_type(result))
-        )
+        return await self._execute_for_event(event.emitter, event.topics, encode_result_log_data(encoded))
 
     async def execute_on(
-        self, emitter: Contract | Address | str, event: abi_signatures.EventLike, *arguments: Any
+        self,
+        emitter: Contract | Address | str,
+        event: abi_signatures.EventLike,
+        *arguments: Any,
+        sender: Address | str | None = None,
     ) -> ExecutionId:
         """Emit a contract event and start an execution for the event, as an event schedule would.
+
+        The event must match one of the workflow's `on_event` rules, with its filters and `at_least`. A workflow without
+        any `on_event`, `every` or `after` takes every event. Funds and daily limits are not simulated.
 
         Args:
             emitter: The address of the contract that emits the event.
             event: The event signature, such as `"Transfer(address,address,uint256)"`.
             *arguments: The event's arguments.
+            sender: The sender of the event's transaction, which `ctx.chain.transaction` returns. Defaults to an
+                unrelated account.
 
         Returns:
             The ID of the new execution.
 
         Raises:
-            ValueError: The arguments do not match the signature.
+            ValueError: The arguments do not match the signature, or the event would start no execution because it
+                matches no rule or is too long. Nothing is emitted then.
         """
-        topics, data = abi_signatures.parse_event_signature(event).encode_log(arguments)
-        return await self._execute_for_event(to_address(emitter), topics, data)
+        signature = abi_signatures.parse_event_signature(event)
+        log = build_starting_log(self._workflow, to_address(emitter), signature, arguments)
+        return await self._execute_for_event(log.emitter, log.topics, log.data, _parse_sender(sender))
 
     async def run_schedule(self, schedule: Schedule, span: timedelta) -> AsyncIterator[ExecutionId]:
         """Create a schedule and fast-forward the chain's clock through the schedule's occurrences.
@@ -115,6 +141,8 @@ class NetworkActions(NetworkWaits):
         Raises:
             RuntimeError: The schedule could not start a due execution.
         """
+        require_kind("schedule", schedule, Schedule, "the schedule that `Workflow.every` returned")
+        require_kind("span", span, timedelta, "a timedelta")
         name = self.ledger.latest_block.state.workflows[self.workflow_id].definition.name
         schedules, sender = MemorySchedules(self.chain), TransactionSender(self.chain, ADMIN)
         now, limits = self.ledger.head.timestamp, SpendingLimits(UNLIMITED_WEI, UNLIMITED_WEI, schedule.runs)
@@ -155,6 +183,7 @@ class NetworkActions(NetworkWaits):
         Raises:
             ValueError: The phase is not a running stream.
         """
+        self._check_phase(execution, phase)
         view = await self.chain.phase(execution, phase.index)
         if view is None or view.status is not PhaseStatus.ACTIVE or not is_stream_metadata(phase.metadata):
             raise ValueError(f"phase {phase.name!r} is not a running stream")
@@ -162,7 +191,11 @@ class NetworkActions(NetworkWaits):
         self._advance_clock_to(schedule.due_time(schedule.tick_count))
 
     def log(
-        self, emitter: Contract | Address | str, event: abi_signatures.EventLike, *arguments: Any
+        self,
+        emitter: Contract | Address | str,
+        event: abi_signatures.EventLike,
+        *arguments: Any,
+        sender: Address | str | None = None,
     ) -> None:
         """Emit a contract event in a new block: `network.log(TOKEN, "Paid(address,uint256)", ALICE, 5)`.
 
@@ -170,12 +203,13 @@ class NetworkActions(NetworkWaits):
             emitter: The address of the contract that emits the event.
             event: The event signature. If no parameter is marked `indexed`, the first three are indexed.
             *arguments: The event's arguments.
+            sender: The sender of the event's transaction. Defaults to an unrelated account.
 
         Raises:
             ValueError: The arguments do not match the signature.
         """
         seen_event = logged(emitter, event, *arguments)
-        self.ledger.emit_log(seen_event.emitter, seen_event.topics, seen_event.data)
+        self.ledger.emit_log(seen_event.emitter, seen_event.topics, seen_event.data, _parse_sender(sender))
 
     def create_task(
         self, payload: bytes, operator_set: int = DEFAULT_OPERATOR_SET, sla_s: int = 120
@@ -193,6 +227,9 @@ class NetworkActions(NetworkWaits):
         Raises:
             RevertedError: The TaskMailbox reverted.
         """
+        require_kind("payload", payload, BYTES, "bytes")
+        require_kind("operator_set", operator_set, int, "an operator set's number")
+        require_kind("sla_s", sla_s, int, "a whole number of seconds")
         return self.ledger.create_task(OperatorSetId(self.ledger.home.avs, operator_set), payload, sla_s)
 
     async def trigger(self, execution: ExecutionId, phase: Phase[Any], data: bytes = b"") -> None:
@@ -206,6 +243,8 @@ class NetworkActions(NetworkWaits):
         Raises:
             RevertedError: The contract reverted, for example because the condition is not met.
         """
+        self._check_phase(execution, phase)
+        require_kind("data", data, BYTES, "the encoded trigger data, as bytes")
         await TransactionSender(self.chain, ADMIN).send(Trigger(execution, phase.index, data))
 
     async def approve(
@@ -223,6 +262,8 @@ class NetworkActions(NetworkWaits):
             ValueError: The phase has not started.
             RevertedError: The contract reverted, for example because there are too few approvals.
         """
+        self._check_phase(execution, phase)
+        require_kind("value", value, int | None, "an integer")
         started = self._phase_state(execution, phase.index).started
         if started is None:
             raise ValueError(f"phase {phase.name!r} has not started")
@@ -248,6 +289,7 @@ class NetworkActions(NetworkWaits):
         Raises:
             RevertedError: The execution is not running, or a schedule started it.
         """
+        self._check_execution(execution)
         await TransactionSender(self.chain, ADMIN).send(CancelExecution(execution))
 
     async def restart_aggregators(self) -> None:
@@ -270,9 +312,15 @@ class NetworkActions(NetworkWaits):
             signer.record_heartbeat(self.ledger.head.timestamp)
         self.ledger.advance(2)
 
-    async def _execute_for_event(self, emitter: Address, topics: Sequence[bytes], data: bytes) -> ExecutionId:
-        self.ledger.emit_log(emitter, topics, data)
+    async def _execute_for_event(
+        self, emitter: Address, topics: Sequence[bytes], data: bytes, sender: Address = THIRD_PARTY
+    ) -> ExecutionId:
+        self.ledger.emit_log(emitter, topics, data, sender)
         (log,) = self.ledger.latest_block.logs
         return await self.execute(
             encode_event_payload(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, data))
         )
+
+
+def _parse_sender(sender: Address | str | None) -> Address:
+    return THIRD_PARTY if sender is None else to_address(sender)

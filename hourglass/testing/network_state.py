@@ -1,7 +1,7 @@
 """The parts of an in-memory network, and the state that a test can read from them at any time."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,12 +11,17 @@ from agent import node as agent_node
 from agent.reading.other_chains import OtherChains
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
+from hourglass.testing.argument_checks import require_kind, require_phase, wrong_kind_error
 from hourglass.testing.failing_handlers import Listener
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.state import PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import (
+    WORD_BYTES,
     Address,
     ChainTime,
     ExecutionId,
@@ -52,24 +57,26 @@ class NetworkState:
     _aggregator_starts: list[Callable[[], asyncio.Task[None]]] = field(default_factory=list)
     other_chains: OtherChains = field(default_factory=dict)
     """The mock chains behind `ctx.chain.on`, by chain ID."""
+    _workflow: Workflow = field(kw_only=True)
 
-    def status(self, execution: ExecutionId, phase: int) -> PhaseStatus:
+    def status(self, execution: ExecutionId, phase: Phase[Any] | int) -> PhaseStatus:
         """Return a phase's current on-chain status, or INTERRUPTED if its execution ended first.
 
         Args:
             execution: The execution ID.
-            phase: The phase index.
+            phase: The phase, or its index.
         """
-        return self.ledger.latest_block.state.executions[execution].status_of(PhaseIndex(phase), ChainTime(0))
+        index = self._resolve_index(execution, phase)
+        return self.ledger.latest_block.state.executions[execution].status_of(index, ChainTime(0))
 
-    def attempt(self, execution: ExecutionId, phase: int) -> int:
+    def attempt(self, execution: ExecutionId, phase: Phase[Any] | int) -> int:
         """Return how many attempts of a phase have started.
 
         Args:
             execution: The execution ID.
-            phase: The phase index.
+            phase: The phase, or its index.
         """
-        started = self._phase_state(execution, phase).started
+        started = self._phase_state(execution, self._resolve_index(execution, phase)).started
         return 0 if started is None else started.attempt
 
     def refusals(self, execution: ExecutionId) -> list[str]:
@@ -81,27 +88,75 @@ class NetworkState:
         Returns:
             One entry per operator and reason code, in no particular order.
         """
+        self._check_id("execution", execution, "an execution ID or a task's hash")
         distinct_refusals = {
             (refusal.operator, refusal.reason_code) for refusal in self._refusal_messages(execution)
         }
         return [code for _, code in sorted(distinct_refusals)]
 
-    async def known(self, execution: ExecutionId, phase: int) -> dict[str, Any]:
+    async def known(self, execution: ExecutionId, phase: Phase[Any] | int) -> dict[str, Any]:
         """Fetch a phase's entry from the first aggregator's status API.
 
         Args:
             execution: The execution ID.
-            phase: The phase index.
+            phase: The phase, or its index.
 
         Returns:
             The JSON object for the phase. It is empty if no aggregator has started or the phase is not listed.
         """
+        index = self._resolve_index(execution, phase)
         if not self.aggregator_nodes:
             return {}
         url = f"http://127.0.0.1:{self.aggregator_nodes[0].port}/executions/0x{execution.hex()}"
         async with aiohttp.ClientSession() as session, session.get(url) as response:
             body: dict[str, Any] = await response.json()
-        return next((entry for entry in body["phases"] if entry["phase"] == phase), {})
+        return next((entry for entry in body["phases"] if entry["phase"] == index), {})
+
+    def _check_id(self, name: str, value: object, expected: str) -> None:
+        """Raise TypeError unless the value can identify an execution or a task.
+
+        An unknown ID passes, because its start may be pending, or a reorg may have removed it.
+        """
+        if not isinstance(value, bytes) or len(value) != WORD_BYTES:
+            raise wrong_kind_error(name, value, expected)
+        if value in self.ledger.latest_block.state.workflows:
+            raise TypeError(f"`{name}` must be {expected}, not the workflow's ID")
+
+    def _check_execution(self, execution: ExecutionId) -> None:
+        expected = "an execution ID, as `execute` returns it"
+        self._check_id("execution", execution, expected)
+        if bytes(execution) in self.ledger.latest_block.state.tasks:
+            raise TypeError(f"`execution` must be {expected}, not a task's hash: use `task_ended`")
+
+    def _check_phase(self, execution: ExecutionId, phase: Phase[Any]) -> None:
+        """Raise TypeError or ValueError unless the arguments are an execution and one of its phases."""
+        require_phase(phase)
+        self._resolve_index(execution, phase)
+
+    def _resolve_index(self, execution: ExecutionId, phase: Phase[Any] | int) -> PhaseIndex:
+        """Return the index of one of the execution's phases. Raises TypeError or ValueError for anything else."""
+        self._check_execution(execution)
+        require_kind(
+            "phase", phase, Phase | int, "a phase, which is the decorated handler itself, or its index"
+        )
+        names = [defined.name for defined in self._phase_definitions(execution)]
+        # Names are compared, because a test may build its workflow several times.
+        if isinstance(phase, Phase):
+            if (phase.index, phase.name) not in enumerate(names):
+                raise ValueError(
+                    f"phase {phase.name!r} belongs to another workflow, {phase.workflow!r}: the execution has the "
+                    f"phases {names}"
+                )
+            return phase.index
+        if not 0 <= phase < len(names):
+            raise ValueError(f"the execution has no phase {phase}: its indices are 0 to {len(names) - 1}")
+        return PhaseIndex(phase)
+
+    def _phase_definitions(self, execution: ExecutionId) -> Sequence[PhaseDefinition]:
+        state = self.ledger.latest_block.state
+        if execution in state.executions:
+            return state.phases_of(execution)
+        return self._workflow.compile().phases
 
     def _refusal_messages(self, execution: ExecutionId) -> Iterator[Refusal]:
         for message in self._published_messages(RESPONSES.name):

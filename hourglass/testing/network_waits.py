@@ -10,6 +10,7 @@ from hourglass.certificate.phase_certificates import CertifiedTick
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
+from hourglass.testing.argument_checks import require_kind
 from hourglass.testing.failing_handlers import waiting
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
@@ -17,7 +18,8 @@ from hourglass.testing.memory_nodes import POLL_S
 from hourglass.testing.network_state import NetworkState
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.phases import PLANS
 from hourglass.workflow.streams.alarms import Found
 from hourglass.workflow.streams.keyed.observations import KEYED
 from hourglass.workflow.streams.keyed.tree import MerkleRoot
@@ -53,6 +55,7 @@ class NetworkWaits(NetworkState):
         Raises:
             TimeoutError: The execution is still running. The message describes each phase's status.
         """
+        self._check_execution(execution)
         async with self._waiting(execution, timeout_s):
             while True:
                 view = await self.chain.execution(execution)
@@ -77,6 +80,7 @@ class NetworkWaits(NetworkState):
             ValueError: The execution ended without a result for the phase.
             TimeoutError: The execution is still running.
         """
+        self._check_phase(execution, phase)
         await self.ended(execution, timeout_s)
         return self._decode_result(execution, phase)
 
@@ -120,6 +124,7 @@ class NetworkWaits(NetworkState):
             ValueError: The status is unknown, or the phase can no longer reach it.
             TimeoutError: The phase has not reached the status. The message describes each phase's status.
         """
+        self._check_phase(execution, phase)
         async with self._waiting(execution, timeout_s, phase.index):
             has_reached = await wait_for_status(self.ledger, execution, phase.index, parse_status(status))
         if not has_reached:
@@ -139,8 +144,14 @@ class NetworkWaits(NetworkState):
             timeout_s: The maximum wait, in seconds.
 
         Raises:
+            ValueError: The phase has no consumer.
             TimeoutError: The result was not delivered in time. The message describes each phase's status.
         """
+        self._check_phase(execution, phase)
+        if phase.settings.consumer is None and not phase.settings.remote_consumers:
+            raise ValueError(
+                f"phase {phase.name!r} has no `deliver_to`, so it is never delivered: use `completed` for its result"
+            )
         async with self._waiting(execution, timeout_s, phase.index):
             while not self._is_delivered(execution, phase.index):
                 await asyncio.sleep(POLL_S)
@@ -158,6 +169,11 @@ class NetworkWaits(NetworkState):
         Raises:
             TimeoutError: The task is still open.
         """
+        expected = "a task's hash, as `create_task` returns it"
+        self._check_id("task", task, expected)
+        if bytes(task) in self.ledger.latest_block.state.executions:
+            raise TypeError(f"`task` must be {expected}, not an execution ID: use `ended`")
+        _check_timeout(timeout_s)
         async with waiting(self._listeners, timeout_s, lambda slot: slot.execution_id == task, str):
             while True:
                 view = await MemoryMailbox(self.chain).task(task)
@@ -166,13 +182,13 @@ class NetworkWaits(NetworkState):
                 await asyncio.sleep(POLL_S)
 
     async def certified(
-        self, execution: ExecutionId, phase: PhaseIndex, tick: Tick, timeout_s: float = TIMEOUT_S
+        self, execution: ExecutionId, phase: Phase[Any] | int, tick: int, timeout_s: float = TIMEOUT_S
     ) -> CertifiedTick:
         """Wait until a quorum has certified a tick of a CONTINUOUS phase.
 
         Args:
             execution: The execution ID.
-            phase: The phase index.
+            phase: The phase, or its index.
             tick: The tick number, starting at 1.
             timeout_s: The maximum wait, in seconds.
 
@@ -180,14 +196,21 @@ class NetworkWaits(NetworkState):
             The certified tick, with its encoded value.
 
         Raises:
+            ValueError: The phase has no ticks, or the number is below 1.
             TimeoutError: The tick was not certified in time. The message describes each phase's status.
         """
-        async with self._waiting(execution, timeout_s, phase, tick):
+        index = self._resolve_index(execution, phase)
+        if not PLANS[(defined := self._phase_definitions(execution)[index]).phase_type].ticks:
+            raise ValueError(f"phase {defined.name!r} is not CONTINUOUS, so it has no ticks: use `completed`")
+        require_kind("tick", tick, int, "a tick's number")
+        if tick < 1:
+            raise ValueError(f"there is no tick {tick}: ticks are numbered from 1")
+        async with self._waiting(execution, timeout_s, index, tick):
             while True:
                 for message in self._published_messages(PHASES.name, TICK_SUBJECT_PREFIX):
                     if (
                         isinstance(message, TickCertificate)
-                        and (message.slot.execution_id, message.slot.phase_index) == (execution, phase)
+                        and (message.slot.execution_id, message.slot.phase_index) == (execution, index)
                         and message.certified.tick == tick
                     ):
                         return message.certified
@@ -230,9 +253,15 @@ class NetworkWaits(NetworkState):
             The value, decoded to the phase's value type. A keyed stream gives each key that had a quorum.
 
         Raises:
+            ValueError: The phase is not a stream.
             TimeoutError: The tick was not certified in time. The message describes each phase's status.
         """
-        signed = await self.certified(execution, phase.index, Tick(tick), timeout_s)
+        self._check_phase(execution, phase)
+        if not self._phase_definitions(execution)[phase.index].is_stream:
+            raise ValueError(
+                f"phase {phase.name!r} is not a stream: use `completed`, or `certified` for a series' tick"
+            )
+        signed = await self.certified(execution, phase, tick, timeout_s)
         value = StreamValue.decode(signed.value).value
         if phase.value_type is not KEYED:
             return phase.value_type.decode(value)
@@ -274,6 +303,7 @@ class NetworkWaits(NetworkState):
         self, execution: ExecutionId, timeout_s: float, phase: PhaseIndex | None = None, tick: int = 0
     ) -> AbstractAsyncContextManager[None]:
         """Limit a wait for a phase or one of its ticks, or for the whole execution if `phase` is None."""
+        _check_timeout(timeout_s)
 
         def is_awaited(slot: ObservationSlot) -> bool:
             if slot.execution_id != execution:
@@ -297,8 +327,13 @@ class NetworkWaits(NetworkState):
         return other in needed
 
 
+def _check_timeout(timeout_s: float | None) -> None:
+    require_kind("timeout_s", timeout_s, int | float | None, "a number of seconds")
+
+
 def parse_status(status: PhaseStatus | str) -> PhaseStatus:
-    """Return the status with this name. Raises ValueError for an unknown name."""
+    """Return the status with this name. Raises ValueError for an unknown name, and TypeError."""
+    require_kind("status", status, PhaseStatus | str, 'a `PhaseStatus` or its name, such as "ACTIVE"')
     if isinstance(status, PhaseStatus):
         return status
     if status.upper() not in PhaseStatus.__members__:

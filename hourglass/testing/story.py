@@ -24,6 +24,7 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.development_chain import PUBLISH_S
+from hourglass.testing.argument_checks import require_kind
 from hourglass.workflow.encoding.abi import AbiType, parse_type
 from hourglass.workflow.encoding.abi_signatures import FunctionLike
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature as parsed
@@ -98,6 +99,7 @@ class LocalChain:
         Raises:
             ContractError: The transaction reverted or was rejected.
         """
+        require_kind("wei", wei, int, "a whole number of wei")
         call = await self._to_call(to, function, arguments)
         account = self.accounts[sender] if isinstance(sender, int) else Address.parse(str(sender))
         transaction = {
@@ -187,6 +189,7 @@ class LocalChain:
         Raises:
             TimeoutError: Fewer executions completed within 120 seconds and 20 blocks.
         """
+        require_kind("count", count, int, "a number of executions")
         query = {"fromBlock": "earliest", "topics": [COMPLETED_TOPIC]}
         async with asyncio.timeout(WAIT_TIMEOUT_S + WAIT_BLOCKS * self.block_s):
             while len(await self.rpc.request("eth_getLogs", query)) < count:

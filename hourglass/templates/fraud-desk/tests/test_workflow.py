@@ -2,10 +2,12 @@
 
 from typing import Any
 
+import pytest
 from hourglass.testing.consumers import DeliveredResult
+from hourglass.testing.handlers import context_for, logged
 from hourglass.testing.network import memory_network
 
-from workflow import FREEZER, MIN_AMOUNT, MIXER, TOKEN, TRANSFER, desk
+from workflow import FREEZER, MIN_AMOUNT, MIXER, TOKEN, TRANSFER, desk, investigate
 
 THIEF, CUSTOMER, EMPLOYER = "0x" + "7e" * 20, "0x" + "c0" * 20, "0x" + "e0" * 20
 OTHERS = ["0x" + byte * 20 for byte in ("a1", "a2", "a3")]
@@ -40,7 +42,17 @@ async def test_a_thief_is_frozen_and_a_customer_is_not() -> None:
 
 async def test_dust_transfers_do_not_get_a_customer_frozen() -> None:
     received = [(EMPLOYER, CUSTOMER, 100), *((attacker, CUSTOMER, 3) for attacker in OTHERS)]
-    assert await frozen_accounts(received, (CUSTOMER, 0), (CUSTOMER, 50)) == []
+    assert await frozen_accounts(received, (CUSTOMER, 50)) == []
+
+
+async def test_a_small_transfer_to_the_mixer_starts_nothing() -> None:
+    with pytest.raises(ValueError, match="at_least"):
+        await frozen_accounts([], (CUSTOMER, MIN_AMOUNT - 1))
+
+
+async def test_the_handler_also_ignores_an_empty_transfer() -> None:
+    ctx = context_for(investigate, event=logged(TOKEN, TRANSFER, THIEF, MIXER, 0))
+    assert await investigate.handler(ctx) == 0
 
 
 async def test_nearly_empty_account_is_not_frozen() -> None:

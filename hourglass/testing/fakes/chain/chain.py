@@ -499,10 +499,13 @@ class MemoryChain(MockStateReads):
         return None if sent is None else sent.data
 
     async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
-        """Return a transaction that was sent to the ledger, or else one that a test has described."""
-        if self.ledger.receipt(tx_hash) is None:
-            return await MockStateReads.mined_transaction(self, tx_hash)
-        return await self._sent_transaction(tx_hash)
+        """Return a transaction that was sent to the ledger, one that a test has described, or that of a mock event."""
+        if self.ledger.receipt(tx_hash) is not None:
+            return await self._sent_transaction(tx_hash)
+        found = await MockStateReads.mined_transaction(self, tx_hash) or self.ledger.find_log_transaction(
+            tx_hash
+        )
+        return found if found is not None and found.block <= self._visible_head.header.number else None
 
     async def _sent_transaction(self, tx_hash: TxHash) -> Transaction | None:
         receipt = await self.receipt(tx_hash)

@@ -17,6 +17,7 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, CallContract, Receipt, RevertedCall, SubmitPhaseResult
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block, ChainLog
+from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.chain.transactions.account import SigningAccount
 from hourglass.chain.transactions.plan import TransactionPlan
@@ -25,6 +26,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, LoggedDeliveryEvent
 from hourglass.reasons import Reason
+from hourglass.testing.argument_checks import require_kind
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, CONTRACT
 from hourglass.testing.fakes.chain.calls import CallExecutor
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
@@ -33,6 +35,7 @@ from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
 from hourglass.testing.fakes.chain.rules import ContractState, StateMachineSettings
 from hourglass.testing.fakes.chain.task_rules import TaskTerms, apply_create_task
 from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.handler.chain_reads import Transaction
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -55,6 +58,9 @@ ENOUGH_GAS, ENOUGH_FEE_WEI = 1_000_000, 1_000 * BASE_FEE_WEI
 REPLACEMENT_PERCENT = 110
 """The minimum fee of a replacement transaction, as a percentage of the original's fee. Real nodes have the same rule.
 """
+
+THIRD_PARTY = Address(b"\x5e" * 20)
+"""The default sender of the transaction in which a mock contract emits an event."""
 
 TWO_THIRDS = BasisPoints(6_667)
 ECDSA_DOMAIN_SEPARATOR = ecdsa_domain_separator(Address(b"\xec" * 20))
@@ -118,6 +124,8 @@ class Ledger:
     _blocks: list[MinedBlock] = field(default_factory=list)
     _pool: list[PooledTransaction] = field(default_factory=list)
     _receipts: dict[TxHash, Receipt] = field(default_factory=dict)
+    _log_transactions: dict[TxHash, tuple[BlockNumber, Address]] = field(default_factory=dict)
+    """The block and the sender of each transaction that `emit_log` has made up."""
     _submitted_count: int = 0
     _forks: int = 0
 
@@ -150,6 +158,25 @@ class Ledger:
     def receipt(self, tx_hash: TxHash) -> Receipt | None:
         """The receipt of a mined transaction."""
         return self._receipts.get(tx_hash)
+
+    def find_log_transaction(self, tx_hash: TxHash) -> Transaction | None:
+        """Return the transaction of an event from `emit_log`, or None if there is none or a reorg has removed it."""
+        if tx_hash not in self._log_transactions:
+            return None
+        number, sender = self._log_transactions[tx_hash]
+        block = self.get_block(number)
+        if block is None or not (logs := [log for log in block.logs if log.tx_hash == tx_hash]):
+            return None
+        return Transaction(
+            hash=tx_hash,
+            sender=sender,
+            to=logs[0].emitter,
+            block=number,
+            block_hash=block.header.hash,
+            gas_used=GAS_USED,
+            gas_price=block.header.base_fee_wei or 0,
+            events=tuple(map(to_seen_event, logs)),
+        )
 
     def next_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting mempool transactions up to the first nonce gap."""
@@ -251,6 +278,7 @@ class Ledger:
 
     def advance(self, seconds: int) -> Block:
         """Advance chain time by the given number of seconds, by mining one block."""
+        require_kind("seconds", seconds, int, "a whole number of seconds")
         return self.mine(seconds)
 
     def simulate(
@@ -345,11 +373,14 @@ class Ledger:
         """Replace fields of the head's contract state, as if its block had deployed or changed those contracts."""
         self._blocks[-1] = replace(self.latest_block, state=replace(self.latest_block.state, **changes))
 
-    def emit_log(self, emitter: Address, topics: Sequence[bytes], data: bytes = b"") -> None:
-        """Emit an event of a third-party contract in a new block."""
+    def emit_log(
+        self, emitter: Address, topics: Sequence[bytes], data: bytes = b"", sender: Address = THIRD_PARTY
+    ) -> None:
+        """Emit an event of a third-party contract in a new block, in a transaction from `sender` to that contract."""
         self.mine()
         log = ChainLog(self.head.number, emitter, tuple(topics), data, TxHash(keccak(self.head.hash)))
         self._blocks[-1] = replace(self.latest_block, logs=(*self.latest_block.logs, log))
+        self._log_transactions[log.tx_hash] = log.block, sender
 
     def reorg(self, depth: int, keep_transactions: bool = False, grow: int = 0) -> None:
         """Replace the latest `depth` blocks with new blocks, then mine `grow` additional blocks.
