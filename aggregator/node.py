@@ -246,7 +246,7 @@ def _build_node(
         phases=phases,
         send=order.send_urgent,
         initiator_of=source.initiator_of,
-        find_hold=partial(find_hold, source),
+        find_hold=partial(find_hold, source, roll_call.read_latest_table),
         roll_call=roll_call,
     )
     jobs: list[Job] = [phases, timeouts]

@@ -278,8 +278,9 @@ class SlotReader:
         if view is None:
             self.streams.drop(slot)
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        if view.status is PhaseStatus.PENDING:
-            # It has no operator table yet, and a failed read of one would hide that the endpoint lags.
+        if view.status is PhaseStatus.PENDING or slot.attempt > view.attempt:
+            # The attempt has no operator table yet. A failed read of an earlier one would hide that the endpoint lags,
+            # or that this operator could work on the attempt that an aggregator's probe stands for.
             self.streams.drop(slot)
             detail = f"Attempt {slot.attempt} has not started as of block {view.block}."
             raise ChainError(Reason.UNKNOWN_EXECUTION, detail)

@@ -13,6 +13,7 @@ from aggregator.sending.sponsorship import Initiators, SponsorshipResolver
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
 from hourglass.bus.port import Bus
+from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import MAX_REWIND_SPAN
@@ -273,8 +274,11 @@ class PhaseSource:
             return False
         return not PLANS[workflow.definition.phases[work.started.phase_index].phase_type].ticks
 
-    async def read_context(self, work: OpenWork) -> AttemptContext:
-        """Read the attempt's parameters from the event history and the chain. Raises ChainError."""
+    async def read_context(self, work: OpenWork, table: AnyTable | None = None) -> AttemptContext:
+        """Read the attempt's parameters from the event history and the chain. Raises ChainError.
+
+        `table` stands in for the attempt's own, for a caller that collects no signatures.
+        """
         started = work.started
         if not self.history.has_attempt(started):
             raise ChainError(
@@ -290,7 +294,7 @@ class PhaseSource:
             payload, results = execution.payload, execution.results(dependencies)
             trigger_data = execution.phase(started.phase_index).trigger_data
         self.causes.prefetch(started.execution_id)
-        table = await self.chain.operator_table(started.operator_set, started.reference_timestamp)
+        table = table or await self.chain.operator_table(started.operator_set, started.reference_timestamp)
         phase = workflow.definition.phases[started.phase_index]
         # Make the only uncached request last. With a rate-limited endpoint, a later failure would waste its response.
         started_at, aggregators = self._cached_attempt_start(

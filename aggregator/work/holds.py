@@ -3,8 +3,8 @@
 from aggregator.sources.phases import PhaseSource
 from aggregator.work.delivery_waits import DeliveryWait
 from aggregator.work.phases import OpenAttempt
+from aggregator.work.roll_call import LatestTable, ReadLatestTable
 from aggregator.work.timeouts import Hold
-from hourglass.certificate.certification import AnyTable
 from hourglass.chain.port import Chain
 from hourglass.chain.tables.acceptance import LATEST, TableCheck, TableId
 from hourglass.errors import ChainError
@@ -14,7 +14,7 @@ from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp
 from hourglass.workflow.starting_event import decode_event_payload
 
 
-async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
+async def find_hold(source: PhaseSource, read_latest: ReadLatestTable, attempt: OpenAttempt) -> Hold | None:
     """Return the hold for an attempt that an outage has ended, or None if it gets none. Raises ChainError."""
     started = attempt.work.started
     known = source.history.executions.get(started.execution_id)
@@ -37,9 +37,12 @@ async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
     # A third party's executions would otherwise fill this node's memory for free.
     if until <= execution.as_of or not await source.causes.is_sponsored(started.execution_id):
         return None
-    terms = (
-        await source.read_context(attempt.work) if attempt.driver is None else attempt.driver.session.terms
-    )
+    if attempt.driver is not None:
+        terms = attempt.driver.session.terms
+    else:
+        # A hold can outlast the state from which the attempt's own table is built.
+        latest = await read_latest(started.operator_set)
+        terms = await source.read_context(attempt.work, None if latest is None else latest.table)
     accounts, definition = source.initiators, workflow.definition
     has_successor = (
         decode_event_payload(execution.payload) is not None
@@ -54,9 +57,8 @@ async def find_hold(source: PhaseSource, attempt: OpenAttempt) -> Hold | None:
 
 async def read_latest_table(
     chain: Chain, check: TableCheck | None, operator_set: OperatorSetId
-) -> AnyTable | None:
+) -> LatestTable | None:
     """Return the table that a new attempt would pin, or None if it is unknown. Raises ChainError."""
-    facts = None if check is None else await check(TableId(operator_set, LATEST))
-    return (
-        None if facts is None else await chain.operator_table(operator_set, ReferenceTimestamp(facts.latest))
-    )
+    if check is None or (facts := await check(TableId(operator_set, LATEST))) is None:
+        return None
+    return LatestTable(await chain.operator_table(operator_set, ReferenceTimestamp(facts.latest)), facts)

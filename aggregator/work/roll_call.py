@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from aggregator.attempt.collection import MAX_NAMED_RECIPIENTS
 from aggregator.attempt.terms import AttemptContext
@@ -15,6 +16,7 @@ from hourglass.bus.port import Bus
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.slots import PROBE_ATTEMPT
 from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import BusError, ChainError
 from hourglass.reasons import Reason
@@ -28,13 +30,22 @@ PRESENT_S = 60.0
 """Seconds for which an answer counts. It is also how often a present operator is asked, at one chain read each."""
 TABLE_TTL_S = 300.0
 
-ReadLatestTable = Callable[[OperatorSetId], Awaitable[AnyTable | None]]
+
+class LatestTable(NamedTuple):
+    """The table that a new attempt would pin."""
+
+    table: AnyTable
+    facts: TableFacts
+
+
+ReadLatestTable = Callable[[OperatorSetId], Awaitable[LatestTable | None]]
 
 
 @dataclass(slots=True)
 class _Roll:
     table: AnyTable
     """The table that a new attempt would pin."""
+    facts: TableFacts | None = None
     read_at: float = float("-inf")
     probed_at: float = float("-inf")
     answered_at: dict[Address, float] = field(default_factory=dict)
@@ -42,6 +53,14 @@ class _Roll:
     def present(self, since: float) -> set[Address]:
         since = max(since, loop_time() - PRESENT_S)
         return {operator for operator, at in self.answered_at.items() if at >= since}
+
+    def can_start(self, timeout_s: int) -> bool:
+        """Return False if the state machine would reject the table, which fails a phase whatever its attempts."""
+        if self.facts is None:
+            return True
+        # The facts are up to a period old, and the timeout has yet to be mined.
+        limits = replace(self.facts.receiver or TableLimits(), needed_s=timeout_s + 2 * int(TABLE_TTL_S))
+        return judge_table(self.facts, limits).is_accepted
 
 
 @dataclass(slots=True)
@@ -62,8 +81,9 @@ class RollCall:
             roll.answered_at[response.operator] = loop_time()
 
     def has_quorum(self, terms: AttemptContext, since: float) -> bool:
-        """Return True if enough stake for this phase has answered lately, and at or after the given time."""
-        if (roll := self._rolls.get(terms.operator_set)) is None:
+        """Return True if enough stake of a usable table has answered lately, and at or after the given time."""
+        roll = self._rolls.get(terms.operator_set)
+        if roll is None or not roll.can_start(terms.phase.timeout_s):
             return False
         present = roll.table.weight_of(roll.present(since))
         return quorum_reached(present, roll.table.total_weights, terms.phase.consensus_threshold)
@@ -87,7 +107,8 @@ class RollCall:
         with suppress(ChainError, TimeoutError):
             if roll.probed_at >= roll.read_at + TABLE_TTL_S:
                 async with asyncio.timeout(PROBE_INTERVAL_S):
-                    roll.table = await self.read_latest_table(terms.operator_set) or roll.table
+                    if (latest := await self.read_latest_table(terms.operator_set)) is not None:
+                        roll.table, roll.facts = latest
                 roll.read_at = roll.probed_at
         # An answer that is about to expire is renewed, so that a quorum's answers always overlap.
         present = roll.present(max(since, roll.probed_at - PRESENT_S + 2 * PROBE_INTERVAL_S))

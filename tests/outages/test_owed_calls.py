@@ -1,6 +1,7 @@
 """An owed call acts once after an outage of any length. Without `rules`, its loss is at least reported."""
 
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 from life.call_events import changed
@@ -8,6 +9,9 @@ from life.launch import BLOCK_S, DAY, HOUR, MINUTE, STALENESS_S
 from life.world import LAUNCHED_S
 
 from hourglass import Context
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.rules import Rules
@@ -197,3 +201,27 @@ def test_an_execution_continues_after_a_missed_table():
 
     table_age_s = (STALENESS_S - LAUNCHED_S - 100 * MINUTE) // BLOCK_S * BLOCK_S
     play(partial(responder, "65m"), script, has_own_tables=False, table_age_s=table_age_s)
+
+
+@pytest.mark.parametrize("aggregators_restart", [pytest.param(False, marks=pytest.mark.soak), True])
+def test_a_hold_ends_although_restarted_nodes_can_no_longer_read_its_table(aggregators_restart):
+    """An endpoint needs only 14 days of the state from which EigenLayer's tables are built."""
+    read_table = MemoryChain.operator_table
+
+    async def script(world):
+        async def read_unless_pruned(chain, operator_set, timestamp):
+            if timestamp == pinned:
+                raise ChainError(Reason.TABLE_UNAVAILABLE)
+            return await read_table(chain, operator_set, timestamp)
+
+        async with stopped(world.operators):
+            world.service.emit(1)
+            await world.sleep(HOUR)
+            pinned = world.executions[0].phase(0).started.reference_timestamp
+            world.publish_table()
+            await world.sleep(HOUR)
+        with patch.object(MemoryChain, "operator_table", read_unless_pruned):
+            await reboot_together(world, world.aggregators if aggregators_restart else [])
+            assert await world.wait_for(lambda: world.service.calls)
+
+    play(payer, script, has_own_tables=False)

@@ -13,8 +13,9 @@ from agent.rules.checks import check_phase
 from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
 from aggregator.sources.port import OpenWork
 from aggregator.work.phases import OpenAttempt, PhaseWork
-from aggregator.work.roll_call import PRESENT_S, PROBE_INTERVAL_S, RollCall
+from aggregator.work.roll_call import PRESENT_S, PROBE_INTERVAL_S, LatestTable, RollCall
 from aggregator.work.timeouts import DELIVERY_POLL_S, Hold, TimeoutWork
+from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
@@ -60,7 +61,9 @@ async def missed_deadline(needs_delivery=False, not_before=0, latest_table=None)
         )
 
     async def read_latest_table(_operator_set):
-        return latest_table
+        return latest_table and LatestTable(
+            latest_table, TableFacts(as_of=1, timestamp=1, latest=1, total_stake=1)
+        )
 
     def mine(late_s):
         now = samples.DEADLINE + late_s
