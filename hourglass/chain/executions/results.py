@@ -126,6 +126,11 @@ def read_open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseV
     """Reconstruct the `PhaseStarted` event of the current attempt. Returns None if the attempt is not open."""
     if view.execution_status is not ExecutionStatus.RUNNING or view.status not in OPEN:
         return None
+    return to_attempt(execution_id, index, view)
+
+
+def to_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) -> PhaseStarted:
+    """Reconstruct the `PhaseStarted` event of a started phase's latest attempt."""
     return PhaseStarted(
         execution_id,
         index,

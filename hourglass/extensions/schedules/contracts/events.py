@@ -9,7 +9,7 @@ from typing import NamedTuple
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, first_block_since
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, search_in_ranges
-from hourglass.chain.executions.authorization import Accounts
+from hourglass.chain.executions.authorization import Accounts, Authorization
 from hourglass.chain.executions.results import add_origin_topics
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
@@ -31,12 +31,13 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
-from hourglass.extensions.schedules.contracts.skips import skips_for_free, was_running_at
+from hourglass.extensions.schedules.contracts.skips import awaits_timeout, skips_for_free, was_running_at
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
 from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import Overlap
 from hourglass.workflow.starting_event import (
     EXTENDED_TOPIC_COUNT,
     LOGGED_TOPIC_COUNT,
@@ -143,22 +144,29 @@ class LogBasedSchedules(Schedules, ABC):
         found = await self.simulate(sender, occurrence.schedule, encode_start(occurrence))
         if isinstance(found, StartRejection) and found.is_over:
             return found
-        if (skip := await self._find_skip(occurrence)) is None:
-            return found
-        detail = f"StillRunning(0x{skip.execution_id.hex()})"
-        return StartRejection(Reason.NOT_DUE, detail, is_over=True, skip=skip)
+        return await self._check_overlap(occurrence, accounts) or found
 
-    async def _find_skip(self, occurrence: Occurrence) -> Skip | None:
+    async def _check_overlap(
+        self, occurrence: Occurrence, accounts: Accounts | None
+    ) -> StartRejection | None:
+        """Return a rejection if the previous execution makes a timer's start needless, or must not be timed out."""
         timing = await self.timing(occurrence.schedule)
+        last = None if timing.overlap is Overlap.START else await self.last_execution(occurrence.schedule)
+        if last is None or (before := await self.chain.execution(last)) is None:
+            return None
+        waiting = StartRejection(Reason.NOT_DUE, f"StillRunning(0x{last.hex()})")
         # The last occurrence needs its transaction, because no later start would end the schedule.
         next_at = next_occurrence_after(timing, occurrence.at) if skips_for_free(timing) else None
-        if next_at is None or (before := await self.last_execution(occurrence.schedule)) is None:
-            return None
-        return (
-            Skip(occurrence.at, before, next_at)
-            if await was_running_at(self.chain, before, occurrence.at)
-            else None
+        skipped = (
+            None
+            if next_at is None
+            else replace(waiting, is_over=True, skip=Skip(occurrence.at, last, next_at))
         )
+        if skipped and await was_running_at(self.chain, before, occurrence.at):
+            return skipped
+        if await awaits_timeout(Authorization(self.chain, accounts), before):
+            return skipped or waiting
+        return None
 
     async def _prepare_event_start(
         self, occurrence: Occurrence, sender: Address, accounts: Accounts | None

@@ -13,6 +13,8 @@ from functools import partial
 from hourglass.chain.block_time import first_block_since, require_block
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.results import to_attempt
 from hourglass.chain.executions.retries import Repetition
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.errors import ChainError
@@ -23,9 +25,10 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.reasons import Reason
-from hourglass.workflow.execution.events import WorkflowCancelled, WorkflowCompleted
+from hourglass.workflow.execution.events import PhaseStarted, WorkflowCancelled, WorkflowCompleted
+from hourglass.workflow.execution.holding import hold_until, may_hold
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex
 from hourglass.workflow.schedules.occurrences import last_occurrence
 from hourglass.workflow.schedules.terms import Overlap, Schedule
 
@@ -58,7 +61,8 @@ async def name_running_executions(
             before = run.execution_id
         elif before is not None and run.until is not None:
             try:
-                if await was_running_at(chain, before, last_occurrence(timing, run.until - 1)):
+                execution = await chain.execution(before)
+                if await was_running_at(chain, execution, last_occurrence(timing, run.until - 1)):
                     named[index] = replace(run, execution_id=before)
             except ChainError:
                 # An endpoint may lack old blocks. Only the latest miss decides the schedule's status.
@@ -67,33 +71,53 @@ async def name_running_executions(
     return tuple(named)
 
 
-async def was_running_at(chain: Chain, execution_id: ExecutionId, at: int) -> bool:
+async def was_running_at(chain: Chain, execution: ExecutionView | None, at: int) -> bool:
     """Return True if the execution was running in the first block from time `at` on. Raises ChainError.
 
     An execution that is past a deadline or has failed does not count, because it may have been overdue at that time.
     """
-    execution = await chain.execution(execution_id)
     if execution is None or execution.started_at > at or execution.status is ExecutionStatus.FAILED:
         return False
     if execution.status is ExecutionStatus.RUNNING:
-        return not await _is_overdue(chain, execution)
+        return not await _list_overdue(chain, execution)
     head = await chain.head()
     if (await require_block(chain, head.number - 1)).timestamp < at:
         return False
     first = BlockNumber(await first_block_since(chain, head, at, await chain.start_block()) + 1)
-    read = partial(chain.execution_events, execution_id)
+    read = partial(chain.execution_events, execution.execution_id)
     async for _, events in search_in_ranges(read, first, head.number):
         if any(isinstance(logged.event, WorkflowCompleted | WorkflowCancelled) for logged in events):
             return True
     return False
 
 
-async def _is_overdue(chain: Chain, execution: ExecutionView) -> bool:
+async def awaits_timeout(authorization: Authorization, execution: ExecutionView) -> bool:
+    """Return True if an execution is overdue in a phase whose timeout aggregators may withhold. Raises ChainError.
+
+    A start would time that phase out, and so use up an attempt with each occurrence of an outage. Aggregators send
+    the timeout by itself once it is due, so the next start need not know whether they are withholding it.
+    """
+    chain = authorization.chain
+    if execution.status is not ExecutionStatus.RUNNING or not (
+        overdue := await _list_overdue(chain, execution)
+    ):
+        return False
+    version = await fetch_execution_workflow(chain, execution.execution_id)
+    definition, has_results = version.definition, bool(execution.resolved)
+    return any(
+        may_hold(definition, attempt, execution.payload, has_results)
+        and execution.as_of < hold_until(definition, attempt, execution.started_at)
+        for attempt in overdue
+    ) and await authorization.acts_for_creator(version.creator, execution.initiator)
+
+
+async def _list_overdue(chain: Chain, execution: ExecutionView) -> list[PhaseStarted]:
+    overdue = []
     for index in map(PhaseIndex, range(execution.phase_count)):
         view = None if index in execution.resolved else await chain.phase(execution.execution_id, index)
         if view is not None and view.status is PhaseStatus.TIMED_OUT:
-            return True
-    return False
+            overdue.append(to_attempt(execution.execution_id, index, view))
+    return overdue
 
 
 async def check_upstream(
