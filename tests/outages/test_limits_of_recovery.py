@@ -211,3 +211,29 @@ def test_an_event_that_its_author_has_run_by_hand_is_not_restarted():
         assert world.service.count(cover.pay(1)) == 1, await describe(world)
 
     play(build, script)
+
+
+def test_an_owed_call_that_an_outage_has_left_behind_a_later_call_is_reported():
+    bug = Bug(lambda _: HttpRefusedError(Reason.HTTP_UNREACHABLE, "connection refused"))
+
+    def build():
+        flow = on_opened("payer")
+
+        @flow.immediate(timeout="1m", on_failure="continue", **OWED)
+        async def pay(ctx: Context) -> Call:
+            bug(1)
+            return cover.pay(1)
+
+        @flow.immediate(timeout="2m", after=[pay], **OWED)
+        async def record(ctx: Context) -> Call:
+            return cover.approve(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        assert await world.wait_for(lambda: ABANDONED in world.alerts_since()), await describe(world)
+        assert await is_unhealthy(world)
+        assert (len(world.executions), world.service.calls) == (1, {cover.approve(1).data: 1})
+
+    play(build, script)

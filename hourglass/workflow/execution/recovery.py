@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from hourglass.reasons import Reason
-from hourglass.workflow.call_marks import is_marked, owes_calls, returns_calls
+from hourglass.workflow.call_marks import is_marked, is_owed_phase, owes_calls, returns_calls
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
@@ -174,11 +174,20 @@ def find_missed_phases(run: EventRun) -> list[PhaseIndex]:
         for index, result in run.results.items()
         if (result and index in run.effects) or phases[index].name in run.acted_before
     }
+    unserved = {
+        index
+        for index in missed
+        if is_owed_phase(phases[index])
+        and run.causes[index] is MissCause.OUTAGE
+        and phases[index].name not in run.acted_before
+    }
     # A phase that acted without the missed one did so by its author's failure policy, and that decision stands.
+    # It settles no owed call that nobody could work on, though.
     return [
         index
         for index in missed
-        if effects & _following(run, index, skipped_only=True) and not acted & _following(run, index)
+        if index in unserved
+        or (effects & _following(run, index, skipped_only=True) and not acted & _following(run, index))
     ]
 
 
@@ -198,8 +207,17 @@ def _following(run: EventRun, missed: PhaseIndex, skipped_only: bool = False) ->
 
 
 def find_cause(run: EventRun) -> MissCause | None:
-    """Return the worst cause among the phases that the execution has missed."""
-    causes = {run.causes[index] for index in find_missed_phases(run)}
+    """Return the worst cause among the phases that the execution has missed.
+
+    A failed execution went on after the failure of an optional phase, so that is not why it has failed. An unmet
+    condition counts there too, because a successor would wait for it again.
+    """
+    has_failed = run.state.status is ExecutionStatus.FAILED
+    causes = {
+        run.causes[index]
+        for index in find_missed_phases(run)
+        if not (has_failed and run.state.phase(index).given_up) or run.causes[index] is MissCause.UNMET
+    }
     return next((cause for cause in WORST_FIRST if cause in causes), None)
 
 

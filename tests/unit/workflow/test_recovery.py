@@ -165,6 +165,25 @@ def test_a_call_that_was_decided_without_an_optional_phase_stands_when_a_resume_
     assert need(run(either, FAILURE, SKIPPED, b"", OUTAGE), resume).step is Step.RESUME
 
 
+@pytest.mark.parametrize("tolerated", [FAILURE, PERMANENT])
+def test_a_failure_that_the_author_tolerates_does_not_turn_an_outage_into_a_failure(tolerated):
+    optional = chain_of(b"", OWED_MARKER, options={0: CONTINUE})
+    assert need(*[run(optional, tolerated, OUTAGE)] * 5).step is Step.RESTART
+    assert need(run(optional, tolerated, FAILURE)).step is Step.RESTART
+    assert need(*[run(optional, tolerated, FAILURE)] * 3).step is Step.LOST
+
+
+def test_a_tolerated_wait_that_has_ended_unmet_is_not_opened_again():
+    optional = chain_of(b"", b"", OWED_MARKER, options={1: CONTINUE})
+    assert need(run(optional, b"rain", UNMET, OUTAGE)).step is Step.LOST
+
+
+def test_no_later_call_settles_an_owed_call_that_an_outage_has_prevented():
+    optional = chain_of(OWED_MARKER, OWED_MARKER, options={0: CONTINUE})
+    assert need(run(optional, OUTAGE, b"calls")).step is not Step.NOTHING
+    assert need(run(optional, FAILURE, b"calls")).step is Step.NOTHING
+
+
 def test_a_phase_that_was_given_up_matters_only_if_an_effect_was_skipped_for_it():
     optional = chain_of(b"", b"", OWED_MARKER, options={1: CONTINUE})
     assert need(run(optional, b"rain", OUTAGE, b"calls")).step is Step.NOTHING
