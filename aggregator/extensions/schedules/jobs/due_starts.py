@@ -46,7 +46,8 @@ class DueStart:
     @property
     def awaits_recovery(self) -> bool:
         """True if the event's execution has ended, and only a later check starts the next."""
-        return self.rejection is not None and self.rejection.check_in_s is not None
+        is_unchecked = self.is_started and not self.progress.rechecks
+        return is_unchecked or (self.rejection is not None and self.rejection.check_in_s is not None)
 
     @property
     def is_final(self) -> bool:
@@ -129,6 +130,12 @@ class DueStarts:
         """Track an event that the latest scans do not cover, unless it is tracked already."""
         starts = self.by_schedule.setdefault(occurrence.schedule, {})
         return starts.setdefault(occurrence, DueStart(occurrence, RetryState(now, SCHEDULE_RETRY_POLICY)))
+
+    def check_again(self, occurrence: Occurrence, now: float) -> None:
+        """Make an event due whose execution has missed a phase."""
+        start = self.track_event(occurrence, now)
+        if start.is_started:
+            start.may_restart, start.progress.rechecks, start.progress.next_try = True, 0, now
 
     def retain_schedules(self, schedules: Collection[Address]) -> None:
         """Stop tracking the schedules that are not in `schedules`. Starts that are already in progress are kept."""

@@ -9,10 +9,13 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
 
-from aggregator.leader_rotation import retry_forever
+import structlog
+
+from aggregator.leader_rotation import FIRST_DELAY_S, backoff_s
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain
+from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.event_runs import read_ended_run
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.workflow.call_marks import is_owed_phase, owes_calls
@@ -22,6 +25,9 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import decode_event_payload
 
 MAX_QUEUED = 10_000
+LONGEST_DELAY_S = 300.0
+
+log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
@@ -36,7 +42,8 @@ class FailedExecutions:
     is_creators_timer: Callable[[Address], bool] = lambda _: False
     on_calls_lost: Callable[[Address, str], None] = lambda *_: None
     """Receives a timed schedule, and a sentence that names the owed calls that its execution has missed."""
-    _ended: asyncio.Queue[ExecutionId] = field(default_factory=partial(asyncio.Queue, MAX_QUEUED))
+    _ended: asyncio.Queue[tuple[ExecutionId, int]] = field(default_factory=partial(asyncio.Queue, MAX_QUEUED))
+    """The executions to look up, each with its failed lookups."""
 
     def record_end(self, execution_id: ExecutionId) -> None:
         """Queue an execution that has ended, unless it is known to need no lookup."""
@@ -44,18 +51,35 @@ class FailedExecutions:
         is_served = (
             known is None or self.is_watched(known.initiator) or self.is_creators_timer(known.initiator)
         )
-        if is_served and (known is None or _has_missed_phase(known)) and not self._ended.full():
-            self._ended.put_nowait(execution_id)
+        if is_served and (known is None or _has_missed_phase(known)):
+            self._enqueue(execution_id)
 
     async def run(self) -> None:
-        """Look up the queued executions until cancelled."""
+        """Look up the queued executions until cancelled.
+
+        A failed lookup goes to the back of the queue, because a third party can start an execution whose lookup always
+        fails.
+        """
         while True:
-            execution_id = await self._ended.get()
-            found = await retry_forever(
-                partial(self._find_event, execution_id), what="the event of a failure"
-            )
+            execution_id, failures = await self._ended.get()
+            try:
+                found = await self._find_event(execution_id)
+            except ChainError as error:
+                self._postpone(execution_id, failures + 1, error)
+                continue
             if found is not None:
                 self.on_found(found)
+
+    def _postpone(self, execution_id: ExecutionId, failures: int, error: ChainError) -> None:
+        if failures > 1 == failures.bit_count():
+            fields = {"execution": execution_id.hex(), "reason": error.reason.code, "detail": error.detail}
+            log.warning("waiting for the chain", what="the event of a failure", **fields)
+        delay_s = backoff_s(failures, FIRST_DELAY_S, LONGEST_DELAY_S)
+        asyncio.get_running_loop().call_later(delay_s, self._enqueue, execution_id, failures)
+
+    def _enqueue(self, execution_id: ExecutionId, failures: int = 0) -> None:
+        if not self._ended.full():
+            self._ended.put_nowait((execution_id, failures))
 
     async def _find_event(self, execution_id: ExecutionId) -> Occurrence | None:
         execution = self.known_execution(execution_id) or await self.chain.execution(execution_id)

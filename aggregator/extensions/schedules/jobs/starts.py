@@ -217,9 +217,7 @@ class StartWork(Work[DueStart]):
         overview = self.find_schedule(occurrence.schedule)
         if overview is None or overview.awaits is None or occurrence.at < overview.awaits.since:
             return
-        start = self.starts.track_event(occurrence, self.now)
-        if start.is_started:
-            start.may_restart, start.progress.rechecks, start.progress.next_try = True, 0, self.now
+        self.starts.check_again(occurrence, self.now)
         self.wakeup.set()
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:

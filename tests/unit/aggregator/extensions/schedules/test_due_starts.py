@@ -85,3 +85,12 @@ def test_occurrence_that_is_no_longer_due_is_dropped_unless_in_flight() -> None:
     starts.update_timed_occurrences([FIRST], [], 2.0)
     starts.retain_schedules([SECOND])
     assert list(starts.by_schedule) == [SECOND]
+
+
+def test_the_limit_drops_no_event_whose_execution_has_just_failed() -> None:
+    starts = DueStarts()
+    many = [event(FIRST, 1, number) for number in range(MAX_RECHECKED_STARTS + 5)]
+    starts.by_schedule[FIRST] = due(*many, looks=1, may_restart=True)
+    starts.check_again(many[0], 0.0)
+    starts.merge_events(waiting(), BlockNumber(100), happened(400), 0.0)
+    assert many[0] in starts.by_schedule[FIRST]
