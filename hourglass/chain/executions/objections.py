@@ -2,13 +2,14 @@
 
 Aggregators, `status`, `workflow retry` and operators all call `Objections.judge`, so none of them can omit a check.
 Operators skip only the checks that search logs, whose cost a third party could raise. They check a destination chain
-when they sign a report for it.
+when they sign a report for it, and an upstream execution with the cause of every execution, first ones included.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.automatic_resumes import objection_to_aggregator
 from hourglass.chain.executions.dismissals import dismissal_address
 from hourglass.chain.executions.event_life import MAX_VERSIONS_SINCE_EVENT
@@ -16,7 +17,7 @@ from hourglass.chain.executions.execution_workflow import fetch_execution_workfl
 from hourglass.chain.executions.other_starts import ManualRuns, objection_to_followers
 from hourglass.chain.executions.resume_plan import Objection, RetryStart
 from hourglass.chain.executions.resuming import Resume, ResumeAccounts, Resumes, objection_to_remote_consumers
-from hourglass.chain.executions.retries import objection_to_age, trace_retries
+from hourglass.chain.executions.retries import Repetition, objection_to_age, trace_retries
 from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.reasons import Reason
@@ -176,6 +177,16 @@ async def _check_followers(case: _Case) -> Objection | None:
     )
 
 
+async def _check_upstream(case: _Case) -> Objection | None:
+    authorization, execution = Authorization(case.judge.chain, case.judge.accounts), case.execution
+    upstream = await authorization.find_unauthorized_upstream(execution.version.creator, execution.event)
+    if upstream is None:
+        return None
+    if upstream.repetition is Repetition.UNDECIDED:
+        return Objection(str(upstream), is_final=False, remedy="Retry once that execution has ended.")
+    return Objection(str(upstream))
+
+
 async def _check_age(case: _Case) -> Objection | None:
     execution, resume = case.execution, case.resume
     start = execution.start
@@ -208,5 +219,6 @@ CHECKS = (
     Check("source chain", _check_source_chain),
     Check("destination chains", _check_destination_chains, searches_logs=True),
     Check("followers", _check_followers, searches_logs=True),
+    Check("upstream", _check_upstream, searches_logs=True),
     Check("age", _check_age),
 )

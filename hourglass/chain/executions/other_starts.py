@@ -15,6 +15,7 @@ from hourglass.chain.executions.execution_workflow import fetch_execution_workfl
 from hourglass.chain.executions.past_consumers import to_address
 from hourglass.chain.executions.resume_plan import Objection, PastExecution, ResumePlan
 from hourglass.chain.executions.retries import completed_phases
+from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -127,7 +128,8 @@ async def objection_to_followers(
     """Object if a result that the retry does not keep has started a workflow. Raises ChainError.
 
     The retry could decide otherwise, and so contradict that workflow. Only the starts of the creator, the schedule's
-    owner and their schedules count, or anyone could block a retry.
+    owner and their schedules count, or anyone could block a retry. Anyone can call a schedule, so its start counts
+    only for a result that is on the chain.
     """
     dropped = {
         result.key: execution.phases[result.index].started_block
@@ -143,7 +145,8 @@ async def objection_to_followers(
             cause is not None
             and is_phase_result_log(cause.topics)
             and (cause.topics[1], int.from_bytes(cause.topics[2])) in dropped
-            and await owners.owner_of(start.initiator) in (owner, plan.workflow.creator)
+            and (follower := await owners.owner_of(start.initiator)) in (owner, plan.workflow.creator)
+            and (follower == start.initiator or await find_starting_event(chain, cause))
         ):
             detail = f"A result that is not kept has started execution 0x{start.execution_id.hex()}."
             return Objection(detail, remedy=CHECK_IT)

@@ -83,7 +83,7 @@ class EventStart:
         if is_running and latest.run.is_sponsored:
             return await self._restart_overdue(found)
         if is_running and not _is_retry(latest.view):
-            return await self._replace_strangers(latest)
+            return await self._replace_strangers(found)
         at, now = await self._read_times()
         need = await self._find_need(found, at.time, now)
         ready = self._check_need(need, at.time, now) or await self._simulate_next(latest)
@@ -95,7 +95,9 @@ class EventStart:
 
     async def _simulate_next(self, latest: FoundRun) -> Prepared:
         if latest.view.status is ExecutionStatus.RUNNING:
-            return await self._replace(latest.view)
+            # A third party's retry. `replace` reverts if its timeouts end it, and only then does `restart` succeed.
+            ready = await self.simulate(encode_restart(latest.view.execution_id))
+            return ready if isinstance(ready, StartOccurrence) else await self._replace(latest.view)
         if latest.run.results:
             retry = replace(self.occurrence, event=as_retry_of(latest.view.execution_id, self._event))
             return await self._follow(latest.view, encode_start(retry))
@@ -224,8 +226,13 @@ class EventStart:
             return PENDING
         return await self.check_first(replace(ready, restarted=running.view.execution_id))
 
-    async def _replace_strangers(self, running: FoundRun) -> Prepared:
+    async def _replace_strangers(self, found: Sequence[FoundRun]) -> Prepared:
         """Replace a third party's execution if it is overdue, or has a stream, which operators refuse to run for it."""
+        *earlier, running = found
+        if any(each.run.is_sponsored for each in earlier):
+            at, now = await self._read_times()
+            if (await self._find_need(earlier, at.time, now)).step is Step.LOST:
+                return PENDING  # A third party's restart revives no event that was given up.
         # Aggregators time out third parties' executions last, but `restart` does that itself.
         ready = await self.simulate(encode_restart(running.view.execution_id))
         if isinstance(ready, StartRejection):
