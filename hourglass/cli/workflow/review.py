@@ -56,7 +56,7 @@ from hourglass.operations.review.project_review import PROJECT_RULE, review_proj
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
-from hourglass.project.contract_addresses import PROJECT, read_all_addresses
+from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS, PROJECT, read_all_addresses
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring.stake_tolerance import (
@@ -72,6 +72,8 @@ from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.review.drawing.diagram import HASH_ONLY
+from hourglass.workflow.review.timing_warnings import RULE as SLOW_CHAIN_RULE
+from hourglass.workflow.review.timing_warnings import find_ethereum_timing_warnings
 from hourglass.workflow.rules import LATEST_RULES, Rules, list_missing_protections
 from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
 
@@ -215,10 +217,19 @@ def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tarif
         funding = review_funding(spec, found, review.network.chain.chain_id, online.account)
     findings = [
         *review.findings,
+        *_review_assumed_timing(review, review.definition),
         *warn_about_idle_runs(workflow, month),
         *(funding.findings() if funding else ()),
     ]
     return replace(review, month=month, funding=funding, findings=findings)
+
+
+def _review_assumed_timing(review: WorkflowReview, definition: WorkflowDefinition) -> list[Finding]:
+    """Check the timeouts against Ethereum's blocks, unless the network's own blocks have been measured."""
+    if review.network is not None and review.network.chain.chain_id not in LOCAL_SOURCE_CHAINS:
+        return []
+    warned = {finding.phase for finding in review.findings if finding.rule == SLOW_CHAIN_RULE}
+    return [finding for finding in find_ethereum_timing_warnings(definition) if finding.phase not in warned]
 
 
 async def _review_on_network(

@@ -1,15 +1,17 @@
 """Warnings for phases whose timeout does not fit a network's block time and confirmations."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from math import ceil
 
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex, Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.review.definition_warnings import ETHEREUM_BLOCK_S, Finding, Severity
 from hourglass.workflow.streams.series import tick_schedule_of
 
 RULE = "slow_chain"
+ASSUMED_CHAIN_RULE = "little_time"
 MIN_CONFIRMATIONS = 2
 """The least number of confirmations for which `hourglass avs join` makes an agent wait on a public chain."""
 SPARE_BLOCKS = 2
@@ -23,6 +25,14 @@ def find_timing_warnings(definition: WorkflowDefinition, block_s: float, confirm
         Finding(Severity.WARNING, RULE, f"{waits}, so {text}", PhaseIndex(index))
         for index, phase in enumerate(definition.phases)
         for text in _check_phase(phase, block_s, confirmations * block_s)
+    ]
+
+
+def find_ethereum_timing_warnings(definition: WorkflowDefinition) -> list[Finding]:
+    """Return the warnings that Ethereum would give, for a review that knows no real chain's block time."""
+    return [
+        replace(finding, rule=ASSUMED_CHAIN_RULE, text=f"{finding.text} This assumes Ethereum.")
+        for finding in find_timing_warnings(definition, ETHEREUM_BLOCK_S, MIN_CONFIRMATIONS)
     ]
 
 
