@@ -9,6 +9,7 @@ from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.insurance.contract import build_account_call
 from hourglass.operations.cancelling import cancel_if_running, find_running
+from hourglass.operations.closing.interruption import describe_interruption
 from hourglass.operations.closing.outcome import ClosePlan, Money, format_total
 from hourglass.operations.closing.scope import Scope, WorkflowKey
 from hourglass.operations.closing.stopping import close_account
@@ -124,7 +125,8 @@ class FeePlanner:
             self._warn_signers()
 
         for position, (execution, name) in enumerate(executions.items()):
-            text = f"Cancel the running execution 0x{execution.hex()} of {name}."
+            effects = await describe_interruption(payer, execution)
+            text = f"Cancel the running execution 0x{execution.hex()} of {name}. {effects}".rstrip()
             self._add(text, partial(cancel, execution, is_first=position == 0))
 
     async def _refund(self, lock: VaultLock) -> None:
@@ -171,9 +173,9 @@ class FeePlanner:
             reason = "It returns when the execution ends. Cancelling would forfeit its insurance."
             self.plan.pending.append(replace(money, until=until, reason=reason))
         else:
-            self._plan_insured_cancellation(lock)
+            await self._plan_insured_cancellation(lock)
 
-    def _plan_insured_cancellation(self, lock: VaultLock) -> None:
+    async def _plan_insured_cancellation(self, lock: VaultLock) -> None:
         """Cancel an insured execution that has missed its deadline. An earlier step has settled its insurance."""
         payer = self.scope.payer
 
@@ -185,7 +187,9 @@ class FeePlanner:
                 )
             await payer.send(build_account_call(lock.initiator, "cancel", lock.execution))
 
-        self._add(f"Cancel the overdue execution 0x{lock.execution.hex()} of {lock.workflow}.", cancel)
+        effects = await describe_interruption(payer, lock.execution)
+        text = f"Cancel the overdue execution 0x{lock.execution.hex()} of {lock.workflow}. {effects}"
+        self._add(text.rstrip(), cancel)
         self._released.append(lock)
 
     def _with_refunds(
