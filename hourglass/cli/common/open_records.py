@@ -17,6 +17,7 @@ from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.errors import BusError
 from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
 from hourglass.operations.network_config import NetworkConfig, read_access_token
+from hourglass.reasons import Reason
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import task_attempt
 from hourglass.records.event_log import EventLog
@@ -25,6 +26,11 @@ from hourglass.records.sources import Sources
 from hourglass.workflow.identifiers import ExecutionId
 
 T = TypeVar("T")
+OBSERVER_KEY_ADVICE = (
+    "The bus admits this key, but not for reading these messages: an author's key cannot read operators' responses. "
+    "Ask the bus administrator for an observer's key, from `hourglass bus init --observer NAME`, and use it in the "
+    "network file's `bus`."
+)
 
 
 @asynccontextmanager
@@ -105,6 +111,8 @@ async def read_from_bus(
 
 
 def _warn_bus_failure(error: BusError, consequence: str = "") -> None:
+    if error.reason is Reason.BUS_DENIED and "No permission" in error.detail:
+        error.advice = OBSERVER_KEY_ADVICE
     _warn(f"Could not finish reading from the bus: {error}", consequence)
 
 

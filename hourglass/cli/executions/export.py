@@ -36,7 +36,7 @@ HTTP_ERROR_HINTS = {
 }
 NO_BUS_WARNING = (
     "Without the bus, the recording contains only on-chain data: inputs, results and certificates, but no operator "
-    "responses."
+    "responses. A replay can still test deterministic handlers, but not reducers."
 )
 
 
@@ -58,8 +58,8 @@ async def export(
 ) -> None:
     """Export an execution's chain events and bus messages to a file for `hourglass replay`.
 
-    The bus retains messages for one day, so export within that time. The file contains the payload and all results, but
-    no secrets.
+    The bus retains messages for one day, so export within that time. Reading them needs an observer's bus key. The file
+    contains the payload and all results, but no secrets.
     """
     network = context.network
     execution_id = await resolve_execution_id(execution, network.chain)

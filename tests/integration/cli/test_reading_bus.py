@@ -4,14 +4,18 @@ from pathlib import Path
 
 import pytest
 from support.closed_port import CLOSED_URL
-from support.servers.secured_bus import publish_timeout
+from support.servers.secured_bus import ALL_MEMBERS, publish_timeout, secured_bus
 from support.waiting import TIMEOUT_S
 
 from hourglass.bus.port import StreamReader
+from hourglass.bus.secured_bus import BusMember
 from hourglass.cli.common.node_network import AgentNetwork
 from hourglass.cli.common.open_records import read_from_bus
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.records.bus import read_execution_messages
+from hourglass.workflow.identifiers import Address, ExecutionId
+from messages.node_permissions import author_access, author_name
 from messages.subjects import PHASES
 
 CHAIN = {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": "0x" + "11" * 20}
@@ -60,6 +64,24 @@ async def test_a_bus_that_fails_midway_costs_the_command_no_more_than_one_that_i
         assert await read_from_bus(network(server.url, 1.0), everything, WITHOUT) is None
         assert "Could not connect to the bus" in (away := capsys.readouterr().err)
         assert WITHOUT in away
+
+
+@pytest.mark.processes
+async def test_an_admitted_author_is_advised_to_get_an_observers_key(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    creator = Address(b"\xc0" * 20)
+    author = BusMember(author_name(creator), author_access(creator, 2**20))
+
+    async def count_messages(bus: StreamReader) -> int:
+        return len([each async for each in read_execution_messages(bus, ExecutionId(bytes(32)))])
+
+    async with secured_bus(tmp_path, *ALL_MEMBERS, author) as bus:
+        settings = network(None).model_copy(update={"bus": bus.config(author)})
+        assert await read_from_bus(settings, count_messages, WITHOUT) is None
+    shown = " ".join(capsys.readouterr().err.split())
+    assert "--observer NAME" in shown
+    assert "hourglass bus key" not in shown
 
 
 async def test_a_network_without_a_bus_is_told_so(capsys: pytest.CaptureFixture[str]) -> None:

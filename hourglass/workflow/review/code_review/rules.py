@@ -145,7 +145,9 @@ ADDRESS_KEY = CodeRule(
     "use a list, or `str(Address.parse(address))` for both the keys and the lookup",
 )
 NOT_IN_AFTER = CodeRule(
-    "not_in_after", "fails: the phase is not in this phase's `after`", "add it there, or read another result"
+    "not_in_after",
+    "raises KeyError if this phase reaches it, because that result is not in its `after`",
+    "add the result's phase there, or read another result",
 )
 
 _RULES = {rule for rule in list(globals().values()) if isinstance(rule, CodeRule)}
