@@ -17,7 +17,7 @@ from agent.conditions.condition import (
     require_recent_view,
 )
 from agent.conditions.event_search import EventSearch, FoundEvents, SearchCache
-from agent.conditions.wait_history import WaitHistory, find_block_of, has_undated_part
+from agent.conditions.wait_history import WaitHistory, find_block_of, has_negated_event, has_undated_part
 from agent.conditions.wait_window import RECENT_BLOCKS, Window, WindowSearch
 from agent.handlers import Handlers, Invocation
 from agent.reading.read_point import ReadBlock, ReadPoint, fetch_block, first_block_at_or_after
@@ -97,6 +97,13 @@ class TimedWaits:
             return condition
         window, logs = await self._prolong(stated, first, condition, confirmed)
         held = await self._find_held(first, condition, window, logs, started, confirmed)
+        has_lapsed = held is None and window.has_passed
+        relies_on_absence = (
+            bool(chain_events(condition)) if has_lapsed else held is not None and has_negated_event(condition)
+        )
+        if relies_on_absence and await self._search(first).omits_earlier_events():
+            detail = "The awaited event may have come before this execution, too long ago to search for it."
+            return Rejection(Reason.EVENT_TOO_OLD, detail)
         needs_no_handler = window.has_passed if held is None else wait.form is WaitForm.BOOL
         if needs_no_handler and not is_dynamic(wait.condition):
             # Only the operator's code can refuse a third party's workflow, and this call fails unless it has this one.
@@ -108,12 +115,7 @@ class TimedWaits:
             return ConditionMet(
                 held_since=held if held.block > started.block else started, dated_at=held.time
             )
-        if window.has_passed:
-            if chain_events(condition) and await self._search(first).omits_earlier_events():
-                detail = (
-                    "The awaited event may have come before this execution, too long ago to search for it."
-                )
-                return Rejection(Reason.EVENT_TOO_OLD, detail)
+        if has_lapsed:
             return ConditionMet(result=LAPSED_RESULTS[wait.form])
         await require_recent_view(self.chain, view.as_of)
         ending = (

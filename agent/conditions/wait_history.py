@@ -117,6 +117,11 @@ def has_undated_part(condition: Condition) -> bool:
     )
 
 
+def has_negated_event(condition: Condition) -> bool:
+    """Return True if an event that a search has missed could make the condition false."""
+    return any(True for _ in _wanted_events(condition, is_negated=True))
+
+
 def _wanted_events(condition: Condition, is_negated: bool = False) -> Iterator[ChainEvent]:
     match condition:
         case Not(part):

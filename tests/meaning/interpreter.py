@@ -94,7 +94,9 @@ class Interpreter:
         if self.is_guarded(step.name) and not self.may_start(step, ends, world):
             return SKIPPED
         is_skippable = step.kind in BRANCHES or step.skip_if_unmet or has_found(step.condition)
-        is_certain = self.is_open_ended(step) and isinstance(world, OpenWorld)
+        is_certain = (
+            self.is_open_ended(step) and isinstance(world, OpenWorld) and step.on_failure != "continue"
+        )
         holds = self.is_met(step, ends, Eventful() if is_certain else world)
         if holds and (step.kind != "source" or world.happens(step.name)):
             started.append(step.name)
@@ -105,6 +107,8 @@ class Interpreter:
         elif self.is_still_waiting(step, ends):
             if step.on_failure in self.steps:
                 return STOPPED  # A fallback replaces only the handler.
+            if step.on_failure == "continue":
+                return SKIPPED
         elif is_skippable:
             return SKIPPED
         if step.on_failure in self.steps:

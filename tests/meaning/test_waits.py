@@ -139,8 +139,9 @@ def test_a_project_without_rules_keeps_one_attempt_and_its_stored_wait():
     assert (list(phases)[3:], bool(awaited_conditions(phases["act"].trigger_condition))) == (["act"], True)
 
 
-def test_a_phase_follows_a_waiting_branch_whose_handler_may_fail_by_the_result_of_its_wait():
-    phases = compile_phases("act = when(PAID, timeout=60, on_failure='continue'); last = join([act])")
+@pytest.mark.parametrize("condition", ["PAID", "at_time(5)", "lambda ctx: at_time(5)"])
+def test_a_phase_follows_a_waiting_branch_whose_handler_may_fail_by_the_result_of_its_wait(condition):
+    phases = compile_phases(f"act = when({condition}, timeout=60, on_failure='continue'); last = join([act])")
     assert decode_whole_condition(phases["last"]) == ResultCompare(3, Comparison.EQUAL, 1)
 
 

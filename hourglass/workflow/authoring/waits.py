@@ -3,7 +3,7 @@
 A `Phase` keeps the whole condition and the timeout that its author gave it. Only its definition differs:
 
     Awaited                                 The definition has
-    what cannot lapse, without a fallback   the wait in the branch's metadata, without an end
+    what cannot lapse, without on_failure   the wait in the branch's metadata, without an end
     other deliveries, for a plain number    the same with a window, after which the result is a placeholder
     anything else                           a `bool` phase that waits, and a branch that tests its result
 
@@ -53,8 +53,8 @@ def add_wait(phase: Phase[Any], earlier: Phases) -> list[Phase[Any]]:
         return [phase]
     awaited = _awaited_part(known_condition(phase))
     must_come = phase.when is None and not can_lapse(awaited, _list_lifetimes(earlier))
-    # A fallback starts after any missed deadline, so it would not wait unless another phase has waited.
-    if must_come and phase.settings.on_failure in ("fail", "continue"):
+    # After a failure, a fallback or a later phase would start without the wait, unless another phase has waited.
+    if must_come and phase.settings.on_failure == "fail":
         return [replace(phase, _wait=BranchWait(WaitForm.OPEN_ENDED, must_come=True))]
     if phase.when is None and _can_have_placeholder(phase, awaited):
         return [replace(phase, _wait=BranchWait(WaitForm.PLACEHOLDER))]

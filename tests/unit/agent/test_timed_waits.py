@@ -240,6 +240,15 @@ def test_an_execution_that_starts_weeks_late_sees_the_answer_or_certifies_nothin
     assert result_of(EVENT, Market(LAST + 5, logged_in), FIRST, 1, phase, event) is expected
 
 
+@pytest.mark.parametrize(("age_days", "expected"), [(29, False), (31, Reason.EVENT_TOO_OLD)])
+def test_a_veto_that_is_too_old_to_search_for_does_not_count_as_absent(age_days, expected):
+    block = FIRST - age_days * 7_200
+    event = EventPosition(block, b"", time_of(block), 0)
+    phase = replace(WAITER, metadata=WAITER.metadata + EARLIER_EVENTS_MARKER)
+    unvetoed = all_of(at_time(time_of(200)), not_(EVENT))
+    assert result_of(unvetoed, Market(LAST + 5, -200_000), FIRST, 1, phase, event) is expected
+
+
 def sign(condition, chain, restarted_in, is_committed):
     """Return what an operator signs in the first attempt, with a journal that begins in this block."""
     signer = Signer(MergeableMemoryJournal(), samples.operator_keys(0), lambda: time_of(restarted_in))
