@@ -5,6 +5,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from hourglass.certificate.digests import workflow_id as derive_workflow_id
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.one_reading import further_budget
 from hourglass.chain.executions.past_consumers import to_address
@@ -57,6 +58,8 @@ class ConnectionReader:
     _changes: dict[tuple[WorkflowId, PhaseIndex], list[_Change]] = field(
         default_factory=lambda: defaultdict(list)
     )
+    _slots: dict[WorkflowId, set[tuple[PhaseIndex, ChainId | None]]] = field(default_factory=dict)
+    """For each version that has been searched, the phases and chains whose consumers have been set."""
     _present: dict[tuple[WorkflowId, PhaseIndex, ChainId], Consumer | None] = field(default_factory=dict)
 
     async def search(self, versions: Collection[RegisteredWorkflow]) -> None:
@@ -76,8 +79,14 @@ class ConnectionReader:
             with further_budget():
                 await search.extend(window, first, window.head.number, _decode_change)
             self.is_complete &= search.covers(first, window.head.number)
+            self._slots |= {version.workflow_id: set() for version in batch}
             for change in search.items:
                 self._changes[change.workflow_id, change.phase].append(change)
+                self._slots[change.workflow_id].add((change.phase, change.chain_id))
+
+    def count_slots(self, version: WorkflowId) -> int:
+        """Return a number that rises when a phase gets its first consumer on a chain, which can reopen events."""
+        return len(self._slots.get(version, ()))
 
     async def find(self, execution: EventExecution, index: PhaseIndex) -> dict[ChainId, Connection]:
         """Return a phase's consumers on each chain on which it had one during an execution, or has one now."""
@@ -110,11 +119,33 @@ class ConnectionReader:
             # A removal counts only for the executions that start after it.
             if change.account or change[:2] < execution.start[:2]:
                 return change.account
+        is_prompt = await self.window.time_of(changes[0].block) <= version.registered_at + PUBLICATION_S
+        is_published = is_prompt or await self._was_connected_before(version, changes[0])
         # While earlier changes may be missing, expecting a delivery is the safe assumption.
         if not self.is_complete:
             return next((change.account for change in changes if change.account), None)
-        is_published = await self.window.time_of(changes[0].block) <= version.registered_at + PUBLICATION_S
         return changes[0].account if is_published else None
+
+    async def _was_connected_before(self, version: RegisteredWorkflow, first: _Change) -> bool:
+        """Return True if the previous version's phase of that name had a consumer on that chain when it was replaced.
+
+        The phase's first consumer then finishes an interrupted publication, however late it comes.
+        """
+        chain, definition = self.window.chain, version.definition
+        identity = chain.chain_id, chain.state_machine, version.creator, definition.name, version.version - 1
+        if version.version == 1 or (previous := await chain.workflow(derive_workflow_id(*identity))) is None:
+            return False
+        if previous.workflow_id not in self._slots:
+            await self.search([previous])
+        accounts = [
+            change.account
+            for index, phase in enumerate(previous.definition.phases)
+            if phase.name == definition.phases[first.phase].name
+            for change in self._changes[previous.workflow_id, PhaseIndex(index)]
+            if change.chain_id == first.chain_id
+            and await self.window.time_of(change.block) <= version.registered_at
+        ]
+        return bool(accounts and accounts[-1])
 
     async def _read_present(
         self, version: RegisteredWorkflow, index: PhaseIndex, chain_id: ChainId

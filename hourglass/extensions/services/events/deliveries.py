@@ -133,10 +133,10 @@ class DeliveryReader:
         if holds_calls(result):
             stated = decode_calls(result)[0].chain_id
             chain_id = ChainId(stated or source)
-            # Calls with terms are meant for one chain's forwarder, even if none was connected.
-            is_named = split_terms(result)[0] is not None or chain_id not in (
-                source,
-                *self.sources.destinations,
+            # Calls with terms are meant for one chain's forwarder, even if none was connected. Without `Reports`, a
+            # destination's consumers are unknown.
+            is_named = split_terms(result)[0] is not None or (
+                chain_id != source and self.sources.reports is None
             )
             if is_named and (chain_id in connections or not connections):
                 return [replace(to_chain(chain_id, connections.get(chain_id)), is_expected=True)]

@@ -5,6 +5,7 @@ A result is void or lost only on evidence that no later change can withdraw. Wit
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from shlex import quote
 from typing import NamedTuple
 
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S
@@ -184,7 +185,11 @@ class Examiner:
             return None
         if confirmations and block > await last_final_block(self.window.chain, confirmations, head.number):
             return None
-        return Obstacle(Reason.DELIVERY_OVERDUE, f"It has been due since {format_time(completed_at)}.")
+        # Aggregators give up a result that is not owed after about a day.
+        command = f"hourglass workflow deliver {delivery.execution.label} {quote(delivery.name)}"
+        command += "" if delivery.is_on_source else f" --chain {delivery.chain_id}"
+        detail = f"It has been due since {format_time(completed_at)}. Anyone can send it with `{command}`."
+        return Obstacle(Reason.DELIVERY_OVERDUE, detail)
 
 
 async def _needs_only_latest(window: Window, consumer: Address) -> bool:

@@ -130,8 +130,11 @@ class NeedReader:
         need = find_need(
             EventFacts(time, topics, life_s, runs, history.is_dismissed, history.is_watched), now
         )
-        if not runs and not history.is_dismissed and is_phase_result_log(topics):
-            need = await self.upstream.find_need(history) or need
+        # Anyone can start a rejected upstream result, and operators then refuse the execution.
+        is_accepted = any(run.is_sponsored or run.results for run in runs)
+        may_be_rejected = is_phase_result_log(topics) and not (is_accepted or history.is_dismissed)
+        if may_be_rejected and (rejected := await self.upstream.find_need(history)):
+            need, runs, executions = rejected, [], tuple(each for each in executions if each.is_manual)
         history = replace(history, executions=executions)
         is_retryable = now - time <= max_retry_delay_s(topics, life_s) and self._has_open_schedule(executions)
         if runs and not _is_plain(history) and await self._is_of_first_release(history.schedule.address):
@@ -139,8 +142,8 @@ class NeedReader:
             if need.step in (Step.RESTART, Step.RESUME):
                 detail = f"{need.detail} Its schedule is of the first release, which restarts nothing."
                 need = Need(Step.LOST, need.reason or Reason.SERVICE_STOPPED, detail.strip(), need.cause)
-        if need.step in (Step.RESTART, Step.RESUME):
-            need = await self._check_resume(need, history)
+        if need.step in (Step.START, Step.RESTART, Step.RESUME):
+            need = _after_manual_run(need, history) or await self._check_resume(need, history)
         return replace(history, need=need, is_retryable=is_retryable)
 
     def _has_open_schedule(self, executions: Sequence[EventExecution]) -> bool:
@@ -154,9 +157,6 @@ class NeedReader:
 
     async def _check_resume(self, need: Need, history: EventHistory) -> Need:
         """Return the need, or a loss if no aggregator may run the event again."""
-        if manual := next((each for each in history.executions if each.is_manual and each.run.results), None):
-            detail = f"{need.detail} It was then run by hand, as execution {manual.label}, which ends its recovery."
-            return replace(need, step=Step.LOST, detail=detail.strip())
         if (objection := await self._find_objection(history)) is None:
             return need
         step = Step.LOST if objection.is_final else need.step
@@ -248,6 +248,22 @@ class NeedReader:
             if await (await self.deliveries.window_of(each.chain_id)).time_of(each.block) > started.deadline:
                 return True
         return False
+
+
+def _after_manual_run(need: Need, history: EventHistory) -> Need | None:
+    """Return the need of an event that aggregators no longer start, because the creator's execution has a result."""
+    if not (
+        manual := next((each for each in history.executions if each.is_manual and each.run.results), None)
+    ):
+        return None
+    if need.step is Step.START:
+        detail = (
+            f"It was run by hand, as execution {manual.label}, so aggregators do not start it. Anyone else still can, "
+            f"and it would then act twice. Prevent that with `hourglass workflow cancel --dismiss {manual.label}`."
+        )
+        return Need(Step.WAIT, Reason.SCHEDULE_UNSERVED, detail)
+    detail = f"{need.detail} It was then run by hand, as execution {manual.label}, which ends its recovery."
+    return Need(Step.LOST, need.reason or Reason.QUORUM_NOT_REACHED, detail.strip(), need.cause)
 
 
 def _list_resumed(history: EventHistory) -> list[EventExecution]:

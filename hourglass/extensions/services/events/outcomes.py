@@ -3,7 +3,7 @@
 Only `_is_served` makes an event `acted` or `not_needed`, and it requires evidence for each part of the event's work.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from shlex import quote
 from typing import NamedTuple
@@ -130,14 +130,18 @@ def _has_decided_again(history: EventHistory, execution: EventExecution, lost: D
         return True
     # Any other retry has an empty result in place of the calls, without running their phase.
     started_at = min(map(execution.earliest_start, execution.run.results), default=0)
+    earlier = [each for each in history.deliveries if each.execution.start < execution.start]
     is_given_up = (
-        execution.is_by_owner and _may_run_again(history, lost) and (lost.expires_at or 0) < started_at
+        execution.is_by_owner and _may_run_again(lost, earlier) and (lost.expires_at or 0) < started_at
     )
     return (execution.is_manual or is_given_up) and (lost.name in results or _is_finished(execution))
 
 
-def _may_run_again(history: EventHistory, lost: Delivery) -> bool:
-    """Return True if the owner's retry runs a lost result's phase: its calls have expired, and none depend on them."""
+def _may_run_again(lost: Delivery, earlier: Sequence[Delivery]) -> bool:
+    """Return True if the owner's retry runs a lost result's phase: its calls have expired, and none depend on them.
+
+    `earlier` has the deliveries of all executions before the retry. Phases are matched by name.
+    """
     definition, dependants = lost.execution.version.definition, {lost.phase}
     while (
         more := {
@@ -148,14 +152,11 @@ def _may_run_again(history: EventHistory, lost: Delivery) -> bool:
         - dependants
     ):
         dependants |= more
+    names = set(map(lost.execution.name_of, dependants))
     return (
         lost.is_on_source
         and lost.expires_at is not None
-        and all(
-            each.state is DeliveryState.LOST
-            for each in history.deliveries
-            if each.execution.start == lost.execution.start and each.phase in dependants
-        )
+        and all(each.state is DeliveryState.LOST for each in earlier if each.name in names)
     )
 
 
@@ -270,7 +271,9 @@ def _find_harmless_failure(history: EventHistory) -> tuple[Reason, str] | None:
 def _retry_command(history: EventHistory) -> str:
     scheduled = [each for each in history.executions if not each.is_manual]
     lost = (each for each in _open_deliveries(history) if each.state is DeliveryState.LOST)
-    has_work = _find_lost_work(history) is not None or any(_may_run_again(history, each) for each in lost)
+    has_work = _find_lost_work(history) is not None or any(
+        _may_run_again(each, history.deliveries) for each in lost
+    )
     if scheduled and has_work and history.is_retryable:
         return f"hourglass workflow retry {scheduled[-1].label}"
     # An unrelated execution would repeat the results that have acted, or still can.

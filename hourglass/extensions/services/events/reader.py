@@ -157,7 +157,7 @@ class _Audit:
         """Return every event's entry, oldest first."""
         entries, groups = dict[EventGroup, list[ServiceEvent]](), list[EventGroup]()
         for group in self.matches.groups:
-            entries[group] = self.memory.get(group) or []
+            entries[group] = self.memory.get(*self._key_of(group)) or []
             if not entries[group]:
                 groups.append(group)
             await self._throttle.pause()
@@ -181,9 +181,14 @@ class _Audit:
             own = [self.histories[each.log] for each in group.logs]
             judged = entries[group] = [judge_event(each, self.window.head.timestamp) for each in own]
             if all(each.outcome in SETTLED for each in judged) and all(map(self._is_settled, own)):
-                self.memory.put(judged, group)
+                self.memory.put(judged, *self._key_of(group))
             await self._throttle.pause()
         return sorted(chain.from_iterable(entries.values()), key=lambda each: (each.block, each.log_index))
+
+    def _key_of(self, group: EventGroup) -> tuple[EventGroup, int]:
+        """Return the key of a group's settled entries, which a further start or a phase's first consumer changes."""
+        connections = self.deliveries.connections
+        return group, sum(connections.count_slots(start.workflow_id) for start, _ in group.starts)
 
     async def _open(
         self, group: EventGroup, found: dict[ExecutionId, EventExecution], counts: Counter[bytes]

@@ -1,7 +1,7 @@
 """Decides what an upstream result needs if it has started nothing.
 
 Aggregators start a result only if it is trusted now. That it must start nothing takes more: a fact about the result
-itself, or a starter that was not trusted in its time either. Any other rejection loses the event.
+itself, or a third party as its starter, whom nobody trusted in its time either. Any other rejection loses the event.
 """
 
 from dataclasses import dataclass, field
@@ -12,7 +12,6 @@ from hourglass.chain.executions.authorization import (
     PLACEHOLDER_RESULT,
     Authorization,
     UnauthorizedUpstream,
-    lists_starters,
 )
 from hourglass.chain.executions.dismissals import is_dismissal
 from hourglass.chain.executions.past_consumers import to_address
@@ -64,7 +63,7 @@ class UpstreamReader:
         if (verdict := self.memory.recall(self.window, subject)) is None:
             self.memory.spend()
             event = await read_event(self.window, history)
-            step, detail = await self._judge(event, creators, changed | relisted, bool(relisted))
+            step, detail = await self._judge(event, creators, changed | relisted)
             if step is Step.WAIT:
                 return Need(step)
             verdict = self.memory.remember(self.window, subject, (step.name, detail))
@@ -83,7 +82,7 @@ class UpstreamReader:
         return {account for block, account in search.items if block >= since}
 
     async def _judge(
-        self, event: StartingEvent, creators: tuple[Address, ...], changed: set[Address], is_relisted: bool
+        self, event: StartingEvent, creators: tuple[Address, ...], changed: set[Address]
     ) -> tuple[Step, str]:
         authorization = Authorization(self.window.chain, self.sources.initiators)
         rejected = await authorization.find_unauthorized_upstream(self.creator, event)
@@ -107,7 +106,7 @@ class UpstreamReader:
             return Step.NOTHING, str(UnauthorizedUpstream(execution, objection))
         accounts = execution.initiator, await authorization.owner_of(execution.initiator)
         if changed.isdisjoint(accounts) and not await self._is_starter(
-            authorization, execution, creators, trust.policy if trust else None, is_relisted
+            authorization, execution, creators, trust.policy if trust else None
         ):
             return Step.NOTHING, str(UnauthorizedUpstream(execution))
         index = PhaseIndex(int.from_bytes(event.topics[2]))
@@ -121,15 +120,11 @@ class UpstreamReader:
         execution: ExecutionView,
         creators: tuple[Address, ...],
         policy: Address | None,
-        is_relisted: bool,
     ) -> bool:
-        """Return True if an initiator whose own trust has not changed since the result may have been trusted then."""
-        if policy is not None and await lists_starters(self.window.chain, policy):
-            if await self.window.view("TrustPolicy", policy, "isStarter", str(execution.initiator)):
-                return True
-            # The creators' starters count until a policy lists its first.
-            if not is_relisted:
-                return False
+        """Return True if the policy lists an execution's initiator, or if that acts for one of the creators."""
+        if policy and await self.window.view("TrustPolicy", policy, "isStarter", str(execution.initiator)):
+            return True
+        # A policy that omits a creator's own starter has most likely missed the replacement of a schedule.
         return any([await authorization.acts_for_creator(each, execution.initiator) for each in creators])
 
 
