@@ -182,6 +182,8 @@ class TimedWaits:
         execution_id, index = (request.slot.execution_id, ended.phase_index) if kept is None else kept.key
         if (view := await self.chain.phase(execution_id, index)) is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
+        # That execution may have had another release, but only this one's code is at hand.
+        view = replace(view, definition_hash=snapshot.view.definition_hash)
         slot = request.slot._replace(execution_id=execution_id, phase_index=index, attempt=view.attempt)
         stated = await self._find_stated_window(slot, view, wait, started)
         results = tuple(entry for entry in request.dependency_results if entry[0] in definition.dependencies)
@@ -200,19 +202,19 @@ class TimedWaits:
         window, _ = await self._prolong(stated, first, condition, started)
         logs = await self._search(first).find(condition, window.last.block)
         search = WindowSearch(self.chain, window, WaitHistory(condition, results, logs, seen_at=None))
-        oldest_time = ChainTime(started.time - ended.max_age_s)
+        oldest_time, oldest_block = ChainTime(started.time - ended.max_age_s), started.block - RECENT_BLOCKS
         oldest = await first_block_at_or_after(oldest_time, window.start, window.last, self.chain)
-        if oldest is None or not is_prompt:
+        if oldest is None or window.last.block < oldest_block or not is_prompt:
             held = await search.find_first_moment(readable_from=window.last.block + 1)
         else:
             # The block before the oldest tells a condition that has just come to hold from one that has held for long.
-            since = BlockNumber(max(window.start.block, oldest.block - 1))
+            since = BlockNumber(max(window.start.block, oldest.block - 1, oldest_block - 1))
             held = await search.find_first_moment(since, {since, *await search.find_call_changes(since)})
         event = earliest_log(search.history.awaited_logs)
         if event is not None and held is not None:
             before = await fetch_block(BlockNumber(max(0, event.block - 1)), self.chain)
             event = None if event.block > held.block or search.history.outcome_at(before) else event
-        is_recent = held is not None and is_prompt and held.time >= oldest_time
+        is_recent = held is not None and is_prompt and held.time >= oldest_time and held.block >= oldest_block
         read = await fetch_block(held.block, self.chain) if held is not None and is_recent else None
         return ConditionMet(None if event is None else to_seen_event(event), read)
 

@@ -5,9 +5,20 @@ from life.call_events import changed
 from life.chain import now
 from life.launch import HOUR, MINUTE
 
-from hourglass import Call, Context, all_of, any_of, at_time, call_returns_true, chain_event, delivered, not_
-from outages.actions import reboot_together, stopped
-from outages.outcomes import assert_served, describe
+from hourglass import (
+    Call,
+    Context,
+    PermanentError,
+    all_of,
+    any_of,
+    at_time,
+    call_returns_true,
+    chain_event,
+    delivered,
+    not_,
+)
+from outages.actions import reboot_together, retry, stopped
+from outages.outcomes import ABANDONED, assert_served, describe
 from outages.rig import COVER, FORWARDER, cover, play
 from outages.workflows import OWED, on_opened
 
@@ -166,3 +177,33 @@ def test_a_certified_lapse_stands_in_a_resumed_execution():
         assert paid_and_rejected(world) == (0, 1), await describe(world)
 
     play(review(APPROVED, terms={"deliver_to": FORWARDER, "calls_expire": "1h"}), script)
+
+
+def test_a_new_release_runs_the_branch_after_a_wait_that_ended_under_the_old_one():
+    broken = {"pay"}
+
+    def build():
+        flow = on_opened("review")
+
+        @flow.when(lambda ctx: chain_event(COVER, ANSWER), timeout="20m", **OWED)
+        async def pay(ctx: Context) -> Call:
+            if broken or ctx.awaited_event is None:
+                raise PermanentError("a bug")
+            return cover.pay(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(2 * MINUTE)
+        world.chain.emit(COVER, ANSWER, 1)
+        await world.stay_awake(2 * MINUTE)
+        assert await world.wait_for(lambda: ABANDONED in world.alerts_since()), await describe(world)
+        broken.clear()
+        world.published.clear()  # A release's process has only that release's definitions.
+        await world.author.publish()
+        await world.sleep(MINUTE)
+        retry(world, world.executions[-1])
+        await assert_served(world, cover.pay(1))
+
+    play(build, script)

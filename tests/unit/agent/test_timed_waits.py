@@ -208,6 +208,13 @@ def test_the_branch_gets_the_event_and_a_recent_block_that_ended_its_wait(condit
     assert met.result is None
 
 
+@pytest.mark.parametrize(("approved_in", "read"), [(110, None), (249, None), (250, 250)])
+def test_the_branch_reads_no_pruned_state_where_five_minutes_hold_many_blocks(approved_in, read):
+    branch = replace(WAITER, dependencies=(0,), metadata=EndedWait(0, 150 * 12, False).encode())
+    _, met = evaluate(CALL, Market(305, approved_in=approved_in), 300, 1, branch)
+    assert (met.held_since and met.held_since.block) == read
+
+
 @pytest.mark.parametrize(
     ("is_branch", "started_block", "attempt", "expected"),
     [
