@@ -476,16 +476,20 @@ async def test_a_mock_contract_may_have_the_address_that_the_in_memory_chain_use
         assert await network.result(execution, done) == 1
 
 
+def load_guide():
+    text = "\n".join(block.text for block in blocks(GUIDES / "conditions.md", "python"))
+    text = text.replace('"Cover",', f'"0x{"11" * 20}",').replace(
+        'calls_expire="never"', f'calls_expire="never", deliver_to="{FORWARDER}"'
+    )
+    return sources.load(text, 1)
+
+
 @pytest.mark.parametrize(
     ("approved_after_s", "called"), [(0, "release"), (1_800, "release"), (None, "reject")], ids=str
 )
 @on_virtual_time
 async def test_the_guide_acts_on_an_approval_or_else_after_an_hour(latest_rules, approved_after_s, called):
-    text = "\n".join(block.text for block in blocks(GUIDES / "conditions.md", "python"))
-    text = text.replace('"Cover",', f'"0x{"11" * 20}",').replace(
-        'calls_expire="never"', f'calls_expire="never", deliver_to="{FORWARDER}"'
-    )
-    guide, state, calls = sources.load(text, 1), {"approved": approved_after_s == 0}, []
+    guide, state, calls = load_guide(), {"approved": approved_after_s == 0}, []
     chain = {guide.cover: {guide.cover.isApproved: lambda _: state["approved"]}}
     async with memory_network(guide.reviews, chain=chain, consumers={FORWARDER: calls.append}) as network:
         execution = await network.execute_on(guide.cover, guide.cover.ClaimOpened, 7)
@@ -499,6 +503,21 @@ async def test_the_guide_acts_on_an_approval_or_else_after_an_hour(latest_rules,
         await network.ended(execution)
         await network.delivered(execution, guide.release if called == "release" else guide.expire)
     assert [each.value for each in calls] == [getattr(guide.cover, called)(7)]
+
+
+@on_virtual_time
+async def test_the_guide_declines_no_claim_that_has_not_been_held_yet(latest_rules):
+    def revert(_call):
+        raise RuntimeError("paused")
+
+    guide = load_guide()
+    chain = {guide.cover: {guide.cover.isApproved: lambda _: False, guide.cover.amountOf: lambda _: 2_000}}
+    async with memory_network(guide.large_claims, chain=chain, consumers={FORWARDER: revert}) as network:
+        execution = await network.execute_on(guide.cover, guide.cover.ClaimOpened, 7)
+        await asyncio.sleep(60)
+        network.ledger.advance(3_620)
+        await asyncio.sleep(60)
+        assert network.status(execution, guide.accept.index - 1) is PhaseStatus.ACTIVE
 
 
 @pytest.mark.parametrize(
