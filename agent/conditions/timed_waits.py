@@ -5,6 +5,7 @@ were missing. Endpoints keep logs and headers, but prune state. An attempt that 
 therefore makes its view calls at its own first block, and a waiting function reads its state there.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -25,9 +26,14 @@ from agent.rules.checks import Identity, Rejection
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.reading.handler_values import to_seen_event
-from hourglass.errors import ChainError, DefinitionError
+from hourglass.errors import ChainError, DefinitionError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.conditions.lapsing import WindowTerms, list_least_waits, read_lifetimes
+from hourglass.workflow.conditions.lapsing import (
+    WindowTerms,
+    list_awaited_thresholds,
+    list_least_waits,
+    read_lifetimes,
+)
 from hourglass.workflow.conditions.stored_waits import (
     LAPSED_RESULTS,
     EndedWait,
@@ -118,6 +124,12 @@ class TimedWaits:
         if has_lapsed:
             return ConditionMet(result=LAPSED_RESULTS[wait.form])
         await require_recent_view(self.chain, view.as_of)
+        if stated.has_passed and await self._is_out_of_reach(code, wait, stated, condition, confirmed):
+            detail = (
+                "The function waits for a time or a block after the phase's last attempt, and would move it in another "
+                f"execution: give the branch a `timeout` that covers the delay, instead of {wait.window_s} s."
+            )
+            return Rejection(Reason.HANDLER_WRONG_TYPE, detail, not_before=ChainTime(0))
         ending = (
             "Its timeout has passed, but a time, a block or a delivery keeps the window open."
             if stated.has_passed
@@ -125,6 +137,33 @@ class TimedWaits:
         )
         detail = f"{describe_wait(condition)}. {ending}"
         return Rejection(Reason.CONDITION_UNMET, detail, not_before=ChainTime(0))
+
+    async def _is_out_of_reach(
+        self, code: Invocation, wait: StoredWait, stated: Window, condition: Condition, confirmed: ReadBlock
+    ) -> bool:
+        """Return True if a time or a block follows the last attempt, and depends on the window's start.
+
+        The misses of such a wait would pass for an outage, and no further execution would come any closer.
+        """
+        view, phase, start = code.snapshot.view, code.snapshot.phase, stated.start
+        last_time = view.deadline + (phase.options.effective_max_attempts - view.attempt) * phase.timeout_s
+        blocks_per_s = (confirmed.block - start.block) / (confirmed.time - start.time)
+        last_block = start.block + (last_time - start.time) * blocks_per_s
+        too_late = {
+            part
+            for part in list_awaited_thresholds(condition)
+            if (part.timestamp > last_time if isinstance(part, TimeThreshold) else part.number > last_block)
+        }
+        if not too_late or not is_dynamic(wait.condition):
+            return False
+        later = await fetch_block(BlockNumber(stated.last.block + 1), self.chain)
+        window = replace(stated, start=later, end=ChainTime(later.time + wait.window_s))
+        with suppress(HandlerError):  # The function may fail on inputs that it would not otherwise get.
+            moved = await self.handlers.compute_condition(
+                self._as_first_attempt(code, window, _start_of(view))
+            )
+            return not too_late.issubset(leaves_of(moved))
+        return False
 
     async def _prolong(
         self, stated: Window, first: Invocation, condition: Condition, confirmed: ReadBlock
@@ -165,7 +204,7 @@ class TimedWaits:
         seen_at = started if is_late else window.last
         if logs is None:  # A second look at another chain could miss the delivery that has closed the window.
             logs = await self._search(first).find(condition, seen_at.block)
-        history = WaitHistory(condition, first.request.dependency_results, logs, seen_at)
+        history = WaitHistory(condition, first.request.dependency_results, logs, seen_at, window.start.block)
         search = WindowSearch(self.chain, window, history)
         held = await search.find_first_moment(min(seen_at.block, now.block - RECENT_BLOCKS))
         return started if held is None and is_late and await search.holds_late(started) else held
@@ -201,7 +240,8 @@ class TimedWaits:
             return condition
         window, _ = await self._prolong(stated, first, condition, started)
         logs = await self._search(first).find(condition, window.last.block)
-        search = WindowSearch(self.chain, window, WaitHistory(condition, results, logs, seen_at=None))
+        history = WaitHistory(condition, results, logs, seen_at=None, opened_in=window.start.block)
+        search = WindowSearch(self.chain, window, history)
         oldest_time, oldest_block = ChainTime(started.time - ended.max_age_s), started.block - RECENT_BLOCKS
         oldest = await first_block_at_or_after(oldest_time, window.start, window.last, self.chain)
         if oldest is None or window.last.block < oldest_block or not is_prompt:

@@ -40,6 +40,8 @@ class WaitHistory:
     logs: FoundEvents
     seen_at: ReadBlock | None
     """The moment to which the operator's view of other chains belongs, or None if that view must not count."""
+    opened_in: int
+    """The window's first block. At an earlier moment, a log up to this block is unknown, so no veto is escaped."""
     returned: Mapping[int, Mapping[CallReturnsTrue, bool]] = field(default_factory=dict)
     """The outcomes of the view calls, for each block at which they were made."""
 
@@ -66,11 +68,13 @@ class WaitHistory:
 
     def _has_come(
         self, leaf: TimeThreshold | BlockThreshold | ChainEvent | ResultDelivered, moment: ReadBlock
-    ) -> bool:
+    ) -> bool | None:
         if isinstance(leaf, TimeThreshold):
             return leaf.timestamp <= moment.time
         number = find_block_of(leaf, self.logs)
-        return number is not None and number <= moment.block
+        if number is None or number <= moment.block:
+            return number is not None
+        return False if isinstance(leaf, BlockThreshold) or number > self.opened_in else None
 
     def _is_delivered_elsewhere(self, leaf: ResultDelivered, moment: ReadBlock) -> bool | None:
         """No block dates such a delivery, but one that is still missing was always missing."""

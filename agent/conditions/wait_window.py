@@ -3,11 +3,12 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from agent.conditions.condition import ViewCalls
+from agent.conditions.condition import ViewCalls, earliest_log
 from agent.conditions.wait_history import WaitHistory
 from agent.reading.read_point import ReadBlock, fetch_block, first_block_at_or_after
 from hourglass.chain.endpoints.provider_errors import STATE_RETENTION_BLOCKS
 from hourglass.chain.port import Chain
+from hourglass.workflow.conditions.lapsing import has_negated_wait
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 RECENT_BLOCKS = STATE_RETENTION_BLOCKS // 2
@@ -45,13 +46,15 @@ class WindowSearch:
         """Return the first moment at which the condition is known to have held. A negated part may have ended that.
 
         View calls are made from block `readable_from` on: on both sides of each change of a dated part, at the window's
-        ends, and at the `others`.
+        ends, and at the `others`. The window's start stands for any earlier moment.
         """
+        start = self.window.start
+        readable_from = max(readable_from, start.block)
         for moment in await self._list_moments(readable_from, others):
             if moment.block >= readable_from and self.history.outcome_at(moment) is None:
                 await self._make_calls(moment.block)
             if self.history.outcome_at(moment):
-                return moment
+                return start if moment.block < start.block else moment
         return None
 
     async def holds_late(self, late: ReadBlock) -> bool:
@@ -68,19 +71,26 @@ class WindowSearch:
             return set()
         return {await calls.unchanged_since(call, first) for call in calls.returned}
 
+    async def _find_origin(self) -> ReadBlock:
+        """Return the first moment to judge. An outage can delay the window past a limit that an answer has met."""
+        first, start = earliest_log(self.history.awaited_logs), self.window.start
+        if first is None or first.block >= start.block or not has_negated_wait(self.history.condition):
+            return start
+        return await fetch_block(first.block, self.chain)
+
     async def _list_moments(self, readable_from: int, others: Iterable[int]) -> list[ReadBlock]:
-        start, last = self.window.start, self.window.last
+        origin, last = await self._find_origin(), self.window.last
         reached = [
-            await first_block_at_or_after(ChainTime(time), start, last, self.chain)
+            await first_block_at_or_after(ChainTime(time), origin, last, self.chain)
             for time in self.history.changing_times
         ]
-        moments = {start, last, *filter(None, reached)}
+        moments = {origin, self.window.start, last, *filter(None, reached)}
         changes = self.history.changing_blocks | {moment.block for moment in filter(None, reached)}
         before = {number - 1 for number in changes if number <= last.block}
         if self.window.has_passed:
             before.add(last.block)  # The block's own time precedes the window's end.
         for number in changes | {number for number in before if number >= readable_from} | set(others):
-            if start.block < number <= last.block:
+            if origin.block < number <= last.block:
                 moments.add(await fetch_block(BlockNumber(number), self.chain))
         return sorted(moments, key=lambda moment: (moment.block, moment.time))
 

@@ -18,7 +18,7 @@ from hourglass import (
     not_,
 )
 from outages.actions import reboot_together, retry, stopped
-from outages.outcomes import ABANDONED, assert_served, describe
+from outages.outcomes import ABANDONED, assert_served, describe, is_unhealthy
 from outages.rig import COVER, FORWARDER, cover, play
 from outages.workflows import OWED, on_opened
 
@@ -207,3 +207,41 @@ def test_a_new_release_runs_the_branch_after_a_wait_that_ended_under_the_old_one
         await assert_served(world, cover.pay(1))
 
     play(build, script)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("on_failure", ["fail", "continue"])
+def test_a_delay_that_is_longer_than_all_attempts_of_its_wait_is_reported(on_failure):
+    def build():
+        flow = on_opened("timelock")
+
+        @flow.when(lambda ctx: at_time(ctx.chain.time + HOUR), timeout="1m", on_failure=on_failure, **OWED)
+        async def pay(ctx: Context) -> Call:
+            return cover.pay(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(2 * MINUTE)
+        await world.wait_for(lambda: ABANDONED in world.alerts_since(), 90 * MINUTE)
+        assert (len(world.executions), await is_unhealthy(world)) == (3, True), await describe(world)
+
+    play(build, script)
+
+
+def test_an_answer_within_its_time_limit_counts_although_the_execution_starts_after_that_limit():
+    def answered_in_time(ctx: Context):
+        return all_of(chain_event(COVER, ANSWER), not_(at_time(ctx.event.time + 10 * MINUTE)))
+
+    async def script(world):
+        async with stopped(world.aggregators):
+            world.service.emit(1)
+            await world.stay_awake(2 * MINUTE)
+            world.chain.emit(COVER, ANSWER, 1)
+            await world.sleep(20 * MINUTE)
+        await world.stay_awake(MINUTE)
+        await world.wait_for(lambda: world.service.calls, 30 * MINUTE)
+        assert paid_and_rejected(world) == (1, 0), await describe(world)
+
+    play(review(answered_in_time, "10m", needs_event=True), script)

@@ -65,6 +65,11 @@ def can_lapse(condition: Condition, lifetimes: Lifetimes) -> bool:
     return any(least_s < inf for least_s in list_least_waits(condition, lifetimes))
 
 
+def list_awaited_thresholds(condition: Condition) -> list[TimeThreshold | BlockThreshold]:
+    """Return the times and blocks that can keep a window open, unlike one under `not_`."""
+    return [part for part in _literals(condition) if isinstance(part, TimeThreshold | BlockThreshold)]
+
+
 def has_negated_wait(condition: Condition) -> bool:
     """Return True if something other than a result can rule the condition out."""
     return any(isinstance(part, Not) and is_left_to_operators(part) for part in _literals(condition))

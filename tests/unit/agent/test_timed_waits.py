@@ -17,7 +17,7 @@ from agent.handlers import Invocation
 from agent.reading.read_point import ReadBlock
 from agent.rules.checks import ChainSnapshot, Rejection
 from agent.signer.signer import Signer
-from hourglass import all_of, any_of, at_time, call_returns_true, chain_event, not_
+from hourglass import all_of, any_of, at_block, at_time, call_returns_true, chain_event, not_
 from hourglass.certificate.digests import inputs_hash
 from hourglass.chain.port import ChainLog
 from hourglass.errors import ChainError, HandlerError, SignerError
@@ -110,6 +110,8 @@ def view_of(chain, started_block, attempt):
 def evaluate(condition, chain, started_block=FIRST, attempt=1, phase=WAITER, event=None):
     async def compute_condition(code):
         chain.state_read_at = code.read_point.state_at or code.read_point.at
+        if callable(condition):
+            return condition(code.read_point.at)
         assert (code.read_point.at.block, code.snapshot.view.deadline) == (FIRST, time_of(LAST))
         if isinstance(condition, HandlerError):
             raise condition
@@ -254,6 +256,61 @@ def test_a_veto_that_is_too_old_to_search_for_does_not_count_as_absent(age_days,
     phase = replace(WAITER, metadata=WAITER.metadata + EARLIER_EVENTS_MARKER)
     unvetoed = all_of(at_time(time_of(200)), not_(EVENT))
     assert result_of(unvetoed, Market(LAST + 5, -200_000), FIRST, 1, phase, event) is expected
+
+
+VETO = chain_event(MARKET, "Cancelled()")
+
+
+@dataclass
+class VetoedMarket(Market):
+    vetoed_in: int | None = None
+
+    async def logs_matching(self, emitter, topics, first, last):
+        market = replace(self, logged_in=self.vetoed_in) if topics == VETO.topics else self
+        return await Market.logs_matching(market, emitter, topics, first, last)
+
+
+@pytest.mark.parametrize("attempt", [1, 2])
+@pytest.mark.parametrize(
+    ("condition", "facts", "expected"),
+    [
+        (all_of(EVENT, not_(at_time(time_of(50)))), {"logged_in": 49}, True),
+        (all_of(EVENT, not_(at_time(time_of(50)))), {"logged_in": 50}, False),
+        (all_of(EVENT, not_(at_block(50))), {"logged_in": 49}, True),
+        (all_of(EVENT, at_time(time_of(40)), not_(at_block(50))), {"logged_in": 30}, True),
+        (all_of(EVENT, VETO, not_(at_block(50))), {"logged_in": 30, "vetoed_in": 49}, True),
+        (all_of(EVENT, VETO, not_(at_block(50))), {"logged_in": 30, "vetoed_in": 50}, False),
+        (all_of(EVENT, not_(VETO), at_block(20)), {"logged_in": 30, "vetoed_in": 90}, False),
+        (all_of(EVENT, CALL, not_(at_block(50))), {"logged_in": 30, "approved_in": 90}, False),
+    ],
+)
+def test_an_event_before_the_window_meets_a_limit_but_escapes_no_veto(condition, facts, expected, attempt):
+    event = EventPosition(10, b"", time_of(10), 0)
+    phase = replace(WAITER, metadata=WAITER.metadata + EARLIER_EVENTS_MARKER)
+    started = FIRST if attempt == 1 else 5_000
+    chain = VetoedMarket(max(started, LAST) + 5, **facts)
+    assert result_of(condition, chain, started, attempt, phase, event) is expected
+
+
+@pytest.mark.parametrize(
+    ("function", "block", "expected"),
+    [
+        (lambda at: at_time(at.time + 12 * 1_000), LAST + 5, Reason.HANDLER_WRONG_TYPE),
+        (lambda at: any_of(EVENT, at_block(at.block + 1_000)), LAST + 5, Reason.HANDLER_WRONG_TYPE),
+        (lambda at: at_time(at.time + 12 * 1_000), LAST, Reason.CONDITION_UNMET),
+        (lambda at: at_time(at.time + 12 * 950), LAST + 5, Reason.CONDITION_UNMET),
+        (lambda at: at_block(at.block + 950), LAST + 5, Reason.CONDITION_UNMET),
+        (
+            lambda at: all_of(at_block(9_000), not_(at_block(at.block + 9_999))),
+            LAST + 5,
+            Reason.CONDITION_UNMET,
+        ),
+    ],
+    ids=["time", "block", "within the timeout", "time in reach", "block in reach", "fixed"],
+)
+def test_a_delay_that_no_execution_can_outlast_is_the_functions_failure(function, block, expected):
+    phase = replace(WAITER, timeout_s=3_900, options=replace(WAITER.options, max_attempts=3))
+    assert result_of(function, Market(block), FIRST, 1, phase) is expected
 
 
 def sign(condition, chain, restarted_in, is_committed):
