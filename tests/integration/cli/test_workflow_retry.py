@@ -532,9 +532,16 @@ async def test_a_resume_stays_valid_after_its_aggregator_has_changed_its_account
 async def test_a_retry_waits_for_a_pending_call_and_makes_it_again_once_it_has_expired(newcomer, rules_2):
     workflow = two_steps(EXPIRING | {"calls_expire": "1h"})
     service = await Service.deploy(newcomer, workflow.compile())
-    failed, _ = await break_off(office := service.office, workflow, "close", "close_wait", delivers=False)
+    office, insurer = service.office, service.office.insurer
+    await office.publish(workflow)
+    await office.world.advance(1)
+    # The wait outlasts the call, so only a cancellation ends the execution while the call is pending.
+    failed = await insurer.start(await insurer.emit())
+    await insurer.complete(failed, calls := await office.sign(failed, 0))
+    office.pending.append((failed, 0, calls))
+    await insurer.call("cancel", failed)
     assert "not delivered yet" in await newcomer.refusal(failed)
-    await office.world.advance(3_600)
+    await office.world.advance(3_660)
     await office.run(await newcomer.retry(failed))
     assert (office.effects, await service.count_calls()) == ({"pay": 1, "close": 1}, 2)
 
