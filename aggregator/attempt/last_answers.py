@@ -30,6 +30,7 @@ FAILURES = (
         Reason.HOST_NOT_DECLARED,
         Reason.HTTP_LIMIT_EXCEEDED,
         Reason.HTTP_REQUEST_INVALID,
+        Reason.INVALID_DEFINITION,
         Reason.PERFORMER_CRASHED,
         Reason.SANDBOX_VIOLATION,
         Reason.SECRET_NOT_ALLOWED,

@@ -38,6 +38,7 @@ def test_silence_is_an_outage():
         (Reason.PERMANENT_ERROR, MissCause.PERMANENT),
         (Reason.HANDLER_FAILED, MissCause.FAILURE),
         (Reason.HANDLER_TIMED_OUT, MissCause.FAILURE),
+        (Reason.INVALID_DEFINITION, MissCause.FAILURE),
         (Reason.START_UNAUTHORIZED, MissCause.FAILURE),
         (Reason.BELOW_WATERMARK, MissCause.OUTAGE),
         (Reason.CHAIN_UNREACHABLE, MissCause.OUTAGE),
