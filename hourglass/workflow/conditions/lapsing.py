@@ -126,7 +126,7 @@ def _literals(condition: Condition) -> Iterator[Condition]:
         case Not(AllOf() | AnyOf() | Not() as part):
             yield from _literals(opposite(part))
         case AllOf(parts) | AnyOf(parts):
-            for each in parts:
-                yield from _literals(each)
+            for child in parts:
+                yield from _literals(child)
         case _:
             yield condition
