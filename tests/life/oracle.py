@@ -107,6 +107,13 @@ VOTE_STRANDED = Cause(
     is_obstacle=True,
     codes=QUORUM_CODES,
 )
+COUNT_UNSIGNED = Cause(
+    "operators that were down when a vote began may not sign the first attempt to count it",
+    "PhaseAtRisk",
+    ABSENCE,
+    is_obstacle=True,
+    codes="below_watermark",
+)
 TABLE_LATE = Cause(
     "the weekly table is overdue",
     "TableOverdue|TableGoingStale",

@@ -431,8 +431,12 @@ class Governance(ConsumerService):
         for id, execution in state.executions.items():
             if execution.status is not ExecutionStatus.RUNNING:
                 continue
-            if self._absent_at(state.execution_periods[id].started_at - epoch):
+            if absent := self._absent_at(state.execution_periods[id].started_at - epoch):
                 yield oracle.VOTE_UNCOVERED
+            if 1 in execution.open_phases and (count := execution.phase(1).started).attempt == 1:
+                members = state.table(OPERATOR_SET, count.reference_timestamp).members
+                if 3 * len(members - absent) <= 2 * len(members):
+                    yield oracle.COUNT_UNSIGNED
             if 0 in execution.open_phases:
                 members = state.table(OPERATOR_SET, execution.phase(0).started.reference_timestamp).members
                 began, ends = (
