@@ -39,10 +39,10 @@ from hourglass.cli.local.plan import (
     operator_sets_of,
     parse_stakes,
     require_known_operator_sets,
-    required_stake_of,
     serve_example_prices,
 )
 from hourglass.cli.local.project import LocalProject
+from hourglass.localnet.default_stakes import required_stake_of
 from hourglass.localnet.node_processes import preload
 from hourglass.project.contract_addresses import FORK_CHAIN
 from hourglass.project.workflow_files import load_workflow

@@ -13,8 +13,6 @@ from hourglass.workflow.identifiers import OperatorSetId
 if TYPE_CHECKING:
     from hourglass.localnet.deployment import OperatorSetRef
     from hourglass.localnet.local_network import NetworkPlan
-    from hourglass.operations.project.settings import ProjectConfig
-    from hourglass.workflow.authoring.workflow import Workflow
 
 WEIGHTS = (400, 250, 150, 120, 80)
 """The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
@@ -61,13 +59,6 @@ def network_plan(
         access = HandlerAccess(mock_hosts=dict.fromkeys(PRICE_HOSTS, f"{feed_url}/{name}"))
         plans.append(OperatorPlan(name, weights, workflows, handler_environment, access=access))
     return NetworkPlan(tuple(plans), operator_sets=sets)
-
-
-def required_stake_of(workflows: Iterable["Workflow"], project: "ProjectConfig") -> int:
-    """Return the greatest stake that a phase, a policy or a feed requires of an operator set."""
-    stakes = [phase.settings.required_stake for workflow in workflows for phase in workflow.phases]
-    stakes += [policy.min_stake or 0 for policy in project.policies.values()]
-    return max((*stakes, *(feed.min_stake or 0 for feed in project.feeds.values())), default=0)
 
 
 def require_known_operator_sets(

@@ -25,6 +25,7 @@ from agent.signer.opening import open_signer
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.config import AggregatorConfig
+from aggregator.extensions.opening import open_contracts
 from aggregator.extensions.schedules.jobs import forecasts
 from aggregator.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.bls.signatures import LocalBlsSigner, default_backend
@@ -39,7 +40,6 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.account import Account
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import template_service
 from hourglass.devtools.bench.distant_network import BLOCK_S

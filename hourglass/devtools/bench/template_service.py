@@ -41,7 +41,7 @@ from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
 from hourglass.devtools.bench.gas import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
-from hourglass.devtools.bench.own_tables import Member, OwnTableContracts, deploy_with_own_tables
+from hourglass.devtools.bench.own_tables import CURVES, OPERATOR_SETS
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS
@@ -57,6 +57,7 @@ from hourglass.localnet.deployment import (
     deploy_local,
     republish_operator_table,
 )
+from hourglass.localnet.own_tables import Member, OwnTableContracts, deploy_with_own_tables
 from hourglass.localnet.project.feeds import register_with_feeds
 from hourglass.operations.declared.feed import with_feeds
 from hourglass.operations.gas_deposits import DEFAULT_MAX_GAS
@@ -472,8 +473,8 @@ async def _deploy_network(
     aggregators = [account.address for account in senders]
     members = [Member(*row) for row in zip(operators, KEYS, WEIGHTS, strict=True)]
     if has_own_tables:
-        contracts = await OwnTableContracts.deploy(anvil)
-        await contracts.admit(members)
+        contracts = await OwnTableContracts.deploy(anvil, CURVES)
+        await contracts.admit({OPERATOR_SETS["bn254"]: members})
         return await deploy_with_own_tables(contracts, aggregators, FEES)
     registrations = [
         OperatorRegistration(account.address, key, {SET: (weight,)}) for account, key, weight in members

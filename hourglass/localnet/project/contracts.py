@@ -16,7 +16,6 @@ from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 
 if TYPE_CHECKING:
-    from hourglass.localnet.anvil import Anvil
     from hourglass.localnet.deployment import Deployment
     from hourglass.localnet.development_chain import DevelopmentChain
     from hourglass.localnet.local_network import LocalNetwork
@@ -58,14 +57,14 @@ def local_chain_config(anvil: "DevelopmentChain", deployment: "Deployment") -> C
 
 
 async def resolve_locally(
-    folder: Path, anvil: "Anvil", deployment: "Deployment", outlines: Outlines | None
+    folder: Path, anvil: "DevelopmentChain", deployment: "Deployment", outlines: Outlines | None
 ) -> ResolvedProject:
     """Return the project for a local network's source chain. Raises ConfigError or ChainError."""
     async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
         return await ResolvedProject.read(folder, chain, outlines=outlines)
 
 
-async def read_local_references(anvil: "Anvil", deployment: "Deployment") -> References:
+async def read_local_references(anvil: "DevelopmentChain", deployment: "Deployment") -> References:
     """Return the values of the `$name` references on a local network's source chain. Raises ChainError."""
     async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
         return await read_references(chain, deployment.admin.address, deployment.deliveries)

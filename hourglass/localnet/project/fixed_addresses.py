@@ -11,8 +11,8 @@ from pathlib import Path
 
 from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.client.progress import ClientProgress
-from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.localnet.project.contracts import read_local_references, resolve_locally
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
@@ -46,7 +46,9 @@ def compile_if_changed(folder: Path) -> None:
         )
 
 
-async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Deployment) -> dict[str, Address]:
+async def deploy_at_known_addresses(
+    folder: Path, anvil: DevelopmentChain, deployment: Deployment
+) -> dict[str, Address]:
     """Deploy the project's contracts and mocks, and return their addresses by name. Raises ConfigError."""
     recorded, deployed = read_addresses(folder, LOCAL_CHAIN), dict[str, Address]()
     resolved = await resolve_locally(folder, anvil, deployment, Outlines(folder, reuses_imports=True))
@@ -79,7 +81,7 @@ async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Depl
 
 
 async def _construct(
-    anvil: Anvil, name: str, address: Address, creation: bytes, caller: Address = FACTORY
+    anvil: DevelopmentChain, name: str, address: Address, creation: bytes, caller: Address = FACTORY
 ) -> None:
     async with constructing_at(anvil.rpc, name, address, creation, caller):
         receipt = await anvil.request("eth_sendTransactionSync", {"from": str(caller), "to": str(address)})

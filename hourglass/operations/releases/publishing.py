@@ -90,6 +90,7 @@ async def publish_project(
     isolates_imports: bool = False,
     confirm: Confirm | None = None,
     dry_run: bool = False,
+    built: tuple[Bundle, list[Workflow]] | None = None,
 ) -> Switch:
     """Publish the project in this folder. Steps that an earlier run completed are skipped.
 
@@ -105,6 +106,7 @@ async def publish_project(
         isolates_imports: Load the project's files again. A process that may have imported them earlier needs this.
         confirm: Gets consent to the plan. With None, the plan is reported and applied.
         dry_run: Report and return the plan, and send and upload nothing.
+        built: The result of `prepare_release`, if the caller runs the workflows itself. It is not test-loaded.
 
     Raises:
         ConfigError: An option or setting is invalid, the state machine would reject a workflow, or a scheduled stream
@@ -125,7 +127,7 @@ async def publish_project(
     renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
     releases = await require_releases(payer.chain, payer.network.chain)
     with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
-        bundle, workflows = prepare_release(folder)
+        bundle, workflows = built or prepare_release(folder)
         resolved, doubts = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True)), list[str]()
         check_project(resolved, {}, (), doubts.append)
     announced = await releases.announcements(payer.address)
@@ -135,8 +137,9 @@ async def publish_project(
             f"{payer.address} has {MAX_ANNOUNCEMENTS} announced releases, which is the limit: remove one with "
             "`hourglass release withdraw`."
         )
-    # Operators report whether an announced release loads.
-    await check_bundle(folder, bundle, payer.progress, payer.chain.chain_id, loads=known is None)
+    if built is None:
+        # Operators report whether an announced release loads.
+        await check_bundle(folder, bundle, payer.progress, payer.chain.chain_id, loads=known is None)
     label = await _current_label(payer, workflows, announced) if project is None else project
     switch = Switch(known.project if known else project_label(label, workflows[0].name), bundle.digest)
     payer.progress.note(

@@ -16,12 +16,12 @@ from support.servers.private_mempool import KEY, PrivateMempool, private_mempool
 from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.config import AggregatorConfig
+from aggregator.extensions.opening import open_contracts
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.chain.transactions.account import SigningAccount
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig

@@ -26,11 +26,11 @@ from agent.node_io import Connections
 from agent.self_check.watch import run_self_checks
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
+from aggregator.extensions.opening import open_contracts
 from hourglass.bls.signatures import LocalBlsSigner, default_backend
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.loop_time import loop_time
-from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.template_service import TemplateService, open_template_service
 from hourglass.extensions.delivery.contracts.client import open_deliveries

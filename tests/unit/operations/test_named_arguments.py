@@ -10,10 +10,11 @@ import pytest
 from earlier_templates import write_guarded_upkeep_project
 
 from hourglass import Context, Workflow
-from hourglass.cli.local.plan import network_plan, required_stake_of
+from hourglass.cli.local.plan import network_plan
 from hourglass.cli.workflow.review import review_workflow
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.localnet.default_stakes import required_stake_of
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project

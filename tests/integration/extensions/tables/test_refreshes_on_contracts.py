@@ -12,6 +12,7 @@ from support.guides.avs_launch import Launch, join, start_launch
 from support.waiting import eventually
 
 from aggregator import node as aggregator_node
+from aggregator.extensions.opening import open_contracts
 from aggregator.extensions.tables.metrics import refresh_metric_families
 from hourglass.avs.deployment import MANAGER
 from hourglass.certificate.operator_table import Operator
@@ -20,7 +21,6 @@ from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.chain.tables.own import BN254_VERIFIER
 from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause, open_own_verifiers
 from hourglass.cli.avs.rehearse import ACCOUNTS
-from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.localnet.rehearsal import OPERATOR_STAKE, STRATEGY
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.refresh_rules import STAKE_BURST, STAKE_SPACING_S, find_cause, refresh_set
