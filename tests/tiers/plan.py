@@ -12,10 +12,10 @@ from tiers import Case, Tier, Unit, file_of
 
 FILE = Path("tests", "tiers", "plan.txt")
 HEADER = "# Written by `make plan`: share (0 is the gate), tier, CPU seconds, cases, name\n"
-GATE, SHARES = 0, (1, 2, 3, 4, 5)
+GATE, SHARES = 0, (1, 2, 3, 4, 5, 6)
 
 QUICK_S, GATE_S, SHARE_S = 90, 1_150, 1_200
-"""The budgets. The gate and one share fill the 35 minutes of `.ci/run`, so never raise them. Add a share, up to six."""
+"""The budgets. The gate and one share fill the 35 minutes of `.ci/run`, so never raise them, or add a share."""
 NOISE = 1.1
 """A run may exceed a budget by this factor. The plan itself may not."""
 NEW_TESTS_S = 200
