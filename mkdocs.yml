@@ -77,6 +77,7 @@ nav:
       - Path to production:
           - developers/write-a-workflow.md
           - developers/test-a-workflow.md
+          - developers/test-a-year.md
           - developers/releases.md
           - developers/run-a-service.md
       - Keepers and monitors:

@@ -8,13 +8,14 @@ Enable it with `addopts = "-p hourglass.pytest_plugin"` in pytest's settings. It
         assert await project_network.chain.until(FEED, "latestAnswer()(int256)") == 5001 * 10**8
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 
 import pytest
 import pytest_asyncio
 
 from hourglass.cli.local.project_network import ProjectNetwork, start_project_network
 from hourglass.project.contract_addresses import project_folder
+from hourglass.testing.progress import uncaptured
 
 __all__ = ["ProjectNetwork", "project_network", "start_project_network"]
 
@@ -25,6 +26,15 @@ def pytest_configure(config: pytest.Config) -> None:
         "markers",
         "project_network(operators, secrets, http, schedules): options of the project_network fixture",
     )
+
+
+@pytest.fixture(autouse=True)
+def _show_progress(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Let a life's progress and report pass pytest's capture of the output."""
+    capture = request.config.pluginmanager.getplugin("capturemanager")
+    token = uncaptured.set(uncaptured.get() if capture is None else capture.global_and_fixture_disabled)
+    yield
+    uncaptured.reset(token)
 
 
 @pytest_asyncio.fixture

@@ -13,7 +13,7 @@ from generators.docstrings import parse_docstring, render_function, render_signa
 from generators.prose import NOTE, table
 from hourglass import client, pytest_plugin
 from hourglass.cli.config.app import attribute_docstrings
-from hourglass.testing import handlers, mock_http, network, story
+from hourglass.testing import handlers, life, mock_http, network, story
 from hourglass.workflow.starting_event import StartingEvent
 
 
@@ -127,6 +127,11 @@ SECTIONS = (
         "Testing with your own contracts",
         "hourglass.pytest_plugin",
         (pytest_plugin.start_project_network, pytest_plugin.ProjectNetwork),
+    ),
+    Section(
+        "Testing a life",
+        "hourglass.testing.life",
+        (life.live, life.Life, life.Report, life.Episode, life.Fault),
     ),
     Section("Scripting a local network", "hourglass.testing.story", (story.LocalChain, story.calldata)),
 )

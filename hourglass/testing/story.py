@@ -14,6 +14,7 @@ The script may also define `prepare`, which is called before the service starts.
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from math import ceil
 from typing import Any
 
@@ -168,14 +169,9 @@ class LocalChain:
             TimeoutError: No truthy value was returned within 120 seconds and 20 blocks.
             ContractError: The call reverted.
         """
-        if isinstance(to, Call) and to.function is None:
-            raise ValueError(
-                "A `Call` of raw calldata returns bytes, which are always true: use its declaration."
-            )
-        declared = (await self._to_call(to, function, arguments)).function
-        kinds = [parse_type(name) for name in (declared and declared.output_types) or ()]
+        is_truthy = self._find_truth_test(await self._to_call(to, function, arguments))
         async with asyncio.timeout(WAIT_TIMEOUT_S + WAIT_BLOCKS * self.block_s):
-            while not _is_truthy_result(kinds, returned := await self.call(to, function, *arguments)):
+            while not is_truthy(returned := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
         await asyncio.sleep(PUBLISH_S)
         return returned
@@ -194,6 +190,14 @@ class LocalChain:
         async with asyncio.timeout(WAIT_TIMEOUT_S + WAIT_BLOCKS * self.block_s):
             while len(await self.rpc.request("eth_getLogs", query)) < count:
                 await asyncio.sleep(POLL_S)
+
+    @staticmethod
+    def _find_truth_test(call: Call) -> Callable[[Any], bool]:
+        if call.function is None:
+            raise ValueError(
+                "A `Call` of raw calldata returns bytes, which are always true: use its declaration."
+            )
+        return partial(_is_truthy_result, [parse_type(name) for name in call.function.output_types or ()])
 
     async def _to_call(
         self, to: Contract | Address | Call, function: FunctionLike, arguments: tuple[Any, ...]

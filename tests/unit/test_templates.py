@@ -63,6 +63,7 @@ def test_generated_project_passes_its_tests_and_lint(template: str, tmp_path: Pa
     assert not [path for path in files if NAME_PLACEHOLDER in path.read_text("utf-8")]
     # A project does not depend on these plugins, and loading them is slow.
     run_tests = ["pytest", "-q", "-p", "no:hypothesispytest", "-p", "no:xdist", "-p", "no:timeout"]
+    run_tests += ["--ignore", "tests/test_life.py"]  # tests/integration/testing/test_life.py runs it.
     for module in (run_tests, ["ruff", "check"], ["ruff", "format", "--check"]):
         done = subprocess.run(
             [sys.executable, "-m", *module], cwd=folder, capture_output=True, text=True, env=os.environ

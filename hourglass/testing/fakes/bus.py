@@ -6,11 +6,13 @@ virtual time.
 """
 
 import asyncio
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from operator import attrgetter
 from random import Random
 from typing import Any
 
@@ -141,6 +143,18 @@ class MemoryHub:
         self.streams.pop(name, None)
         self.notify()
 
+    def evict_old_messages(self) -> None:
+        """Delete the messages that are older than their stream keeps them, as a server does by itself."""
+        now = asyncio.get_running_loop().time()
+        for stream in self.streams.values():
+            count = bisect_left(stream.messages, now - stream.spec.max_age_s, key=attrgetter("at"))
+            if any(consumer.unacknowledged for consumer in stream.durables.values()) or not count:
+                continue  # A pending acknowledgement names its message by position.
+            del stream.messages[:count]
+            stream.since = now - stream.spec.max_age_s
+            for consumer in stream.durables.values():
+                consumer.next = max(0, consumer.next - count)
+
     def find_durable_consumer(self, stream: str, name: str) -> _DurableConsumer | None:
         """Return a durable consumer, or None if the stream or the consumer does not exist."""
         return self.streams[stream].durables.get(name) if stream in self.streams else None
@@ -251,8 +265,8 @@ class MemoryBus:
         return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
     async def history_complete_since(self, stream: str) -> float | None:
-        """Return the time since which the stream has kept every message. The fake never evicts messages, so this is the
-        stream's creation time.
+        """Return the time since which the stream has kept every message. That is its creation time, unless
+        `evict_old_messages` has deleted some.
         """
         await self._wait_until(self._is_connected)
         stored_stream = self.hub.streams.get(stream)

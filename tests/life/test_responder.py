@@ -1,0 +1,60 @@
+"""A lending market's responder passes its life, and each of five bugs that an author could write fails it."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from life.responder_project import write_responder
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(3_000)]
+
+STORIES = 4
+BUGS = {
+    "pays twice": (
+        *("contracts/Market.sol", "        if (round != rounds[borrower]) return;\n", ""),
+        "Market.totalPaid() was not",
+    ),
+    "no expiry": (
+        *("workflow.py", 'health < HEALTHY, calls_expire="5m", ', "health < HEALTHY, "),
+        "calls_expire",
+    ),
+    "short timeout": (
+        *("workflow.py", 'coordination(timeout="2m", attempts=5,', 'coordination(timeout="10s",'),
+        "of `price` times out",
+    ),
+    "tight tolerance": ("workflow.py", 'tolerance="1%"', "tolerance=2", "outside_tolerance"),
+    "wrong decimals": (
+        *("workflow.py", "at_least=100_000 * USDC", "at_least=100_000 * 10**18"),
+        "starts nothing, because `at_least` is 100,000,000,000,000,000,000,000",
+    ),
+}
+"""Each bug's file, the right text, the wrong one, and a part of the failure's report."""
+
+
+def run_life(folder, days, seed=0, edit=None):
+    write_responder(folder, edit)
+    settings = os.environ | {"DAYS": str(days), "SEED": str(seed)}
+    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "tests/test_life.py"]
+    done = subprocess.run(command, cwd=folder, env=settings, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("days", "seed"), [(STORIES, 0), *(pytest.param(24, seed, marks=pytest.mark.soak) for seed in (0, 1))]
+)
+def test_the_responder_passes_its_life(tmp_path, days, seed):
+    code, output = run_life(tmp_path / "responder", days, seed)
+    assert code == 0, output
+    assert f"with {days} stories" in output
+
+
+@pytest.mark.parametrize(
+    "bug", [name if name == "pays twice" else pytest.param(name, marks=pytest.mark.soak) for name in BUGS]
+)
+def test_an_authors_bug_fails_the_life(tmp_path, bug):
+    *edit, reported = BUGS[bug]
+    code, output = run_life(tmp_path / "responder", STORIES, edit=edit)
+    assert code != 0, output
+    assert reported in output, output
