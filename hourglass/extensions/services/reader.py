@@ -21,6 +21,7 @@ from hourglass.extensions.services.events.reader import AccountReader, AccountRe
 from hourglass.extensions.services.facts import (
     DeclaredService,
     Receiver,
+    Run,
     ServiceFacts,
     TableUse,
     separate_payloads,
@@ -145,6 +146,8 @@ class _Survey:
     starts: Sequence[Start] = ()
     running: list[ExecutionId] = field(default_factory=list)
     """The running executions of the account's events, oldest event first."""
+    serving: frozenset[ExecutionId] = frozenset()
+    """The executions that work on one of the account's events, or have done so."""
     payloads: Sequence[bytes] = ()
     starters: set[Address] = field(default_factory=set)
     readers: list[tuple[ReceiverReader, list[Receiver]]] = field(default_factory=list)
@@ -218,6 +221,7 @@ class _Survey:
             runs = tuple([await add_awaited_deliveries(window, deliveries.address, run) for run in runs])
         waiting = await self._add_account(window, latest, schedules, days)
         is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
+        runs = tuple(run for run in runs if not self._is_refused(run))
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
         # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
         asked = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
@@ -240,6 +244,13 @@ class _Survey:
             with self.noting_failure("The operators' state on the bus"):
                 presence = await sources.read_presence(latest)
                 self.facts = replace(self.facts, presence=presence)
+
+    def _is_refused(self, run: Run) -> bool:
+        """Return True if an execution names a real event, but does no work for it. Anyone can start such executions."""
+        execution = run.state.execution_id
+        return execution in self.facts.accounted and not (
+            run.completions or run.is_void or execution in self.serving
+        )
 
     async def read_account(
         self,
@@ -272,9 +283,11 @@ class _Survey:
             self.facts = replace(
                 self.facts, events=reading.account, event_gaps=reading.gaps, accounted=accounted
             )
+            self.serving = reading.list_serving()
             for _, history in sorted(reading.histories.items()):
                 self.running += (each.start.execution for each in history.executions if each.is_running)
-                if history.need.step is Step.START:
+                # A third party's execution that got no result has changed nothing.
+                if history.need.step in (Step.START, Step.RESTART) and history.need.reason is None:
                     waiting.setdefault(history.schedule.address, history)
         return waiting
 

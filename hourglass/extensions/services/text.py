@@ -114,12 +114,10 @@ def _describe_lost_events(health: ServiceHealth) -> Iterator[tuple[str, str]]:
         )
     if (more := len(others) - MAX_LOST_EVENTS) > 0:
         yield "", f"and {more:,} more, which `hourglass status --check -o json` lists"
-    if len(lost) > 1:
+    if (count := sum(bool(each.dismiss_command) for each in lost)) > 1:
         command = f"hourglass workflow cancel --dismiss --workflow {quote(health.name)} --lost"
-        yield (
-            "",
-            f"`{command}` dismisses all {len(lost):,}.",
-        )
+        share = f"all {count:,}" if count == len(lost) else f"{count:,} of the {len(lost):,}"
+        yield "", f"`{command}` dismisses {share}."
 
 
 def describe_money(health: ServiceHealth) -> list[str]:

@@ -243,11 +243,14 @@ def _find(dismissals: dict[TriggerLog, Dismissal], name: EventName, reading: Acc
         raise invalid_config_error(
             f"{subject} has events at the log indices {indices}. Name one as --event 0x{name.transaction.hex()}:INDEX."
         )
-    if (outcome := matches[0].event.outcome) in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED):
+    outcome, history = matches[0].event.outcome, matches[0].history
+    # Operators cannot see an execution by hand, so only a dismissal keeps a schedule from repeating its work.
+    may_repeat = not history.is_dismissed and any(execution.is_manual for execution in history.executions)
+    if outcome in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED) and not may_repeat:
         state = "has acted" if outcome is EventOutcome.ACTED else "needed no action"
         raise invalid_config_error(f"{subject} has an event that {state}, so there is nothing to dismiss.")
     if objection := matches[0].objection:
-        is_unread = matches[0].history.is_unread
+        is_unread = history.is_unread
         error = invalid_config_error(" ".join((objection, *(reading.gaps if is_unread else ()))))
         error.advice = UNREAD_ADVICE if is_unread else OPEN_CALL_ADVICE
         raise error

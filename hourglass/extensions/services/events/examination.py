@@ -67,8 +67,16 @@ class Examiner:
         if await self._is_overtaken(delivery):
             return Fate(DeliveryState.VOID)
         if fate.state is not DeliveryState.LOST and (end := await self._find_end(delivery)):
-            return Fate(DeliveryState.LOST, end)
+            fate = Fate(DeliveryState.LOST, end)
+        if fate.state is DeliveryState.LOST and await self._is_false_alarm(delivery):
+            return Fate(DeliveryState.VOID)
         return fate
+
+    async def _is_false_alarm(self, delivery: Delivery) -> bool:
+        """Return True if the result's own consumer is a `FixedCall`, which does nothing for a result of zeros."""
+        if any(delivery.result) or (consumer := delivery.original) is None:
+            return False
+        return await _has_views_of(await self.window_of(delivery.chain_id), consumer, "FixedCall")
 
     async def _simulate(self, delivery: Delivery) -> Fate | None:
         """Return the fate of a result that cannot be delivered now."""
@@ -193,7 +201,11 @@ class Examiner:
 
 
 async def _needs_only_latest(window: Window, consumer: Address) -> bool:
-    for contract, views in LATEST_ONLY_VIEWS.items():
-        if None not in [await window.view(contract, consumer, view) for view in views]:
+    for contract in LATEST_ONLY_VIEWS:
+        if await _has_views_of(window, consumer, contract):
             return True
     return False
+
+
+async def _has_views_of(window: Window, consumer: Address, contract: str) -> bool:
+    return None not in [await window.view(contract, consumer, view) for view in LATEST_ONLY_VIEWS[contract]]

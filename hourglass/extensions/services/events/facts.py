@@ -156,7 +156,7 @@ class DeliveryState(Enum):
     """What has become of a result at one consumer."""
 
     DELIVERED = "the consumer has accepted it"
-    VOID = "another result has served its need"
+    VOID = "another result has served its need, or it had none"
     PENDING = "it can still be delivered"
     STRANDED = "it can be delivered once its consumer is connected, or its schedule is trusted"
     LOST = "the consumer will never accept it"
@@ -258,6 +258,10 @@ class EventHistory:
     def is_dismissed(self) -> bool:
         """True if the creator has dismissed the event."""
         return self.dismissed_at is not None
+
+    def is_refused(self, execution: EventExecution) -> bool:
+        """Return True for a third party's execution of a dismissed event, if it has no result."""
+        return self.is_dismissed and not (execution.is_sponsored or execution.run.results)
 
     @property
     def streams(self) -> list[str]:

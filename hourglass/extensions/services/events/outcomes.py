@@ -221,10 +221,9 @@ def _describe_delivery(delivery: Delivery) -> tuple[Reason, str] | None:
 
 def _find_overdue_phases(history: EventHistory, now: int) -> Iterator[tuple[Reason, str]]:
     """Yield the attempts that are open long after their deadlines, as aggregators leave them during an outage."""
-    for execution in (each for each in history.executions if each.is_running):
-        # Anyone can start a dismissed event, and operators then refuse it.
-        if history.is_dismissed and not (execution.is_sponsored or execution.run.results):
-            continue
+    for execution in (
+        each for each in history.executions if each.is_running and not history.is_refused(each)
+    ):
         for index in execution.state.open_phases:
             if (started := execution.state.phase(index).started) and now > started.deadline + GRACE_S:
                 subject = f"Phase {execution.name_of(index)!r} of execution {execution.label}"

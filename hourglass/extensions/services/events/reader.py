@@ -58,6 +58,18 @@ class AccountReading(NamedTuple):
     blind_spots: tuple[str, ...] = ()
     """Those gaps that can hide an execution or a delivery of an event that has been read in full."""
 
+    def list_serving(self) -> frozenset[ExecutionId]:
+        """Return the events' executions, except those that operators refuse."""
+        refused = (
+            execution.start.execution
+            for history in self.histories.values()
+            for execution in history.executions
+            if history.is_refused(execution)
+        )
+        return frozenset(chain.from_iterable(each.executions for each in self.account.entries)).difference(
+            refused
+        )
+
 
 @dataclass(slots=True)
 class AccountReader:

@@ -114,6 +114,11 @@ def make_feed(ledger, address, latest_execution):
     set_view(ledger, address, "PriceFeed", "latestExecution", latest_execution)
 
 
+def make_fixed_call(ledger, address):
+    set_view(ledger, address, "FixedCall", "target", str(GUARD))
+    set_view(ledger, address, "FixedCall", "data", b"pause")
+
+
 async def remove_starter(service, _versions):
     await service.call_deliveries("setStarter", service.insurer.schedule, False)
 
@@ -233,8 +238,7 @@ async def test_an_overtaken_result_is_lost_unless_its_consumer_needs_only_the_la
     if kind == "PriceFeed":
         make_feed(service.ledger, CONSUMER, 0)  # A CRE receiver does not count the executions.
     elif kind == "FixedCall":
-        set_view(service.ledger, CONSUMER, kind, "target", str(LATE))
-        set_view(service.ledger, CONSUMER, kind, "data", b"pause")
+        make_fixed_call(service.ledger, CONSUMER)
     await run(service, AMOUNT)
     await service.deliver(await run(service, AMOUNT), AMOUNT)
     assert [(each.outcome, each.reason) for each in await service.events()] == [

@@ -11,19 +11,23 @@ from unit.extensions.services.test_event_account import (
     DAY,
     IN_PROGRESS,
     LOST,
+    NOT_NEEDED,
     Service,
     rules_2,
     service,
     watch,
 )
 from unit.extensions.services.test_event_evidence import (
+    AMOUNT,
     BASE,
     CALL_ON_BASE,
     REMOTE_DELIVERIES,
     add_destination,
     catch_up,
+    make_fixed_call,
     outcomes_anew,
     read_anew,
+    rejecting,
     run,
     set_view,
 )
@@ -31,20 +35,24 @@ from unit.extensions.services.test_event_evidence import (
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.dismissals import dismissal_address
+from hourglass.chain.executions.retries import as_retry_of
 from hourglass.cli.workflow.dismiss import describe_dismissal
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.rules.events import advise_on_loss
-from hourglass.operations.services.dismissing import Dismissal
+from hourglass.extensions.services.text import describe_service
+from hourglass.operations.services import dismissing
+from hourglass.operations.services.dismissing import Dismissal, EventName
 from hourglass.reasons import Reason
 from hourglass.records.names import Names
 from hourglass.testing.chain_under_test import TIMEOUT_S, build_phase_definition
+from hourglass.testing.fakes.chain.consumers import MemoryConsumer
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.starting_event import AwaitedResult
+from hourglass.workflow.starting_event import AwaitedResult, encode_event_payload
 from hourglass.workflow.streams.actions import CallTerms
 from hourglass.workflow.streams.series import encode_continuous_metadata
 
@@ -204,3 +212,69 @@ async def test_a_call_that_has_never_had_a_consumer_can_be_dismissed_once_its_ve
     assert [(each.outcome, each.dismiss_command) for each in await service.events()] == [(LOST, "")]
     await service.insurer.register(cover())
     assert [(each.outcome, bool(each.dismiss_command)) for each in await service.events()] == [(LOST, True)]
+
+
+@pytest.mark.parametrize("start", ["retry", "too old", "paused", "dismissed"])
+async def test_a_third_partys_execution_that_operators_refuse_is_no_problem_of_the_service(service, start):
+    insurer = service.insurer
+    await insurer.register(WorkflowDefinition("cover", (build_phase_definition("rain", max_attempts=3),)))
+    if start == "paused":
+        await insurer.call("setPaused", True)
+    event = await insurer.emit()
+    if start == "retry":
+        await insurer.complete(served := await insurer.start(event), RAINFALL)
+        event = as_retry_of(served, event)
+    elif start == "paused":
+        await insurer.call("setPaused", False)
+    else:
+        await insurer.world.advance(DAY + 60 if start == "too old" else 1)
+        await service.call_deliveries(
+            "setStarter", dismissal_address("cover", event.transaction_hash, 0), True
+        )
+    execution = await insurer.start(event, UNLISTED)
+    await insurer.world.advance(TIMEOUT_S + 1)
+    await insurer.world.send(CheckPhaseTimeout(execution, 0))
+    assert [each for each in (await service.health()).problems if each.state is ServiceState.UNHEALTHY] == []
+
+
+async def test_an_event_whose_third_partys_execution_was_skipped_by_an_outage_is_delayed(rules_2):
+    flow = resumes.new_workflow()
+    flow.immediate(name="pay", on_failure="continue", attempts=1, **resumes.OWED)(resumes.calling("pay"))
+    async with resumes.open_memory_office(flow) as office:
+        service = await watch(insurer := office.insurer)
+        await office.run(await insurer.start(await insurer.emit(), UNLISTED), ("pay",))
+        await insurer.world.advance(DAY)
+        health = await service.health()
+        assert [each.outcome for each in health.events.entries] == [IN_PROGRESS]
+        assert Reason.SCHEDULE_UNSERVED in [each.reason for each in health.problems]
+
+
+@pytest.mark.parametrize(
+    ("result", "outcome"), [(bytes(32), NOT_NEEDED), (AMOUNT, LOST)], ids=["no alarm", "alarm"]
+)
+async def test_a_fixed_call_needs_no_expired_result_without_an_alarm(service, result, outcome):
+    make_fixed_call(service.ledger, CONSUMER)
+    service.ledger.code[CONSUMER] = MemoryConsumer(judge=rejecting("GuardedFixedCall", "ResultExpired", 1, 1))
+    await run(service, result)
+    assert await outcomes_anew(service) == [outcome]
+
+
+async def test_an_event_that_was_served_by_hand_can_be_dismissed_because_anyone_can_restart_it(service):
+    insurer = service.insurer
+    failed = await insurer.fail(await insurer.start(event := await insurer.emit()))
+    manual = await insurer.world.execute(insurer.version, encode_event_payload(event))
+    await insurer.complete(manual, RAINFALL, PAYOUT, b"")
+    await service.deliver(manual)
+    reading = await read_anew(service)
+    assert await insurer.verdict(await insurer.call("restart", failed, by=UNLISTED), event) is None
+    chosen = dismissing._find(
+        dismissing._list_dismissals(reading), EventName(event.transaction_hash), reading
+    )
+    assert (chosen.event.outcome, chosen.has_no_effect) == (ACTED, False)
+
+
+async def test_the_hint_for_all_lost_events_does_not_count_one_whose_call_can_still_act(service):
+    insurer = service.insurer
+    for results in ((RAINFALL,), (RAINFALL,), (RAINFALL, PAYOUT)):
+        await insurer.fail(await insurer.start(await insurer.emit()), *results)
+    assert any("dismisses 2 of the 3" in line for _, line in describe_service(await service.health()))
