@@ -94,16 +94,29 @@ class DeliveryReader:
         """Return a delivery for each result and consumer. It is pending unless a log shows it."""
         by_chain, found = defaultdict[ChainId, list[Delivery]](list), list[Delivery]()
         for execution in executions:
-            for index in execution.payloads:
+            for index in (*execution.payloads, *execution.empty_values):
                 for delivery in await self._list_deliveries(execution, index):
                     by_chain[delivery.chain_id].append(delivery)
         for chain_id, wanted in by_chain.items():
             try:
-                found += await self._add_receipts(chain_id, wanted)
+                if needed := [each for each in wanted if each.result or await self._starts_workflow(each)]:
+                    found += await self._add_receipts(chain_id, needed)
             except ChainError as error:
                 self._note_failure(chain_id, wanted, error)
                 found += wanted
         return found
+
+    async def _starts_workflow(self, delivery: Delivery) -> bool:
+        """Return True if the consumer is a `WorkflowStarter`. No other bundled consumer acts on an empty result."""
+        consumer = delivery.original or delivery.consumer
+        if consumer is None or self._examiner.find_contract(delivery.chain_id) is None:
+            return False
+        key = "starts a workflow", delivery.chain_id, consumer
+        is_starter: bool | None = self.memory.get(*key)
+        if is_starter is None:
+            window = await self.window_of(delivery.chain_id)
+            is_starter = any(await window.view("WorkflowStarter", consumer, "nextWorkflow") or b"")
+        return self.memory.put(is_starter, *key)
 
     def _note_failure(self, chain_id: ChainId, deliveries: Sequence[Delivery], error: ChainError) -> None:
         """Go on without a destination chain, so that it hides no loss elsewhere."""

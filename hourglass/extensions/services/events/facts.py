@@ -8,6 +8,7 @@ from typing import NamedTuple
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.port import EventSchedule
 from hourglass.extensions.services.facts import Obstacle
+from hourglass.workflow.call_marks import returns_calls
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution.miss_causes import MissCause
@@ -132,6 +133,16 @@ class EventExecution:
             for index, result in self.run.results.items()
             if result not in (b"", SKIPPED_RESULT) and not self.version.definition.phases[index].is_stream
         }
+
+    @property
+    def empty_values(self) -> list[PhaseIndex]:
+        """The phases whose result is empty, except streams and those that are marked as returning calls."""
+        phases = self.version.definition.phases
+        return [
+            index
+            for index, result in self.run.results.items()
+            if not (result or phases[index].is_stream or returns_calls(phases[index]))
+        ]
 
     def earliest_start(self, index: PhaseIndex) -> int:
         """Return the start of a phase's last attempt, or an earlier time if the execution's deadline cut it short."""

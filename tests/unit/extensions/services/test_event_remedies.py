@@ -278,3 +278,13 @@ async def test_the_hint_for_all_lost_events_does_not_count_one_whose_call_can_st
     for results in ((RAINFALL,), (RAINFALL,), (RAINFALL, PAYOUT)):
         await insurer.fail(await insurer.start(await insurer.emit()), *results)
     assert any("dismisses 2 of the 3" in line for _, line in describe_service(await service.health()))
+
+
+@pytest.mark.parametrize("starts_workflow", [True, False])
+async def test_an_empty_result_must_reach_a_consumer_that_starts_a_workflow(service, starts_workflow):
+    if starts_workflow:
+        set_view(service.ledger, CONSUMER, "WorkflowStarter", "nextWorkflow", b"\x01" * 32)
+    execution = await run(service, b"")
+    assert await outcomes_anew(service) == [IN_PROGRESS if starts_workflow else NOT_NEEDED]
+    await service.deliver(execution, b"")
+    assert await outcomes_anew(service) == [ACTED if starts_workflow else NOT_NEEDED]
