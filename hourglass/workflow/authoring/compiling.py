@@ -18,6 +18,7 @@ from hourglass.workflow.authoring.function_values import interpret_value, is_str
 from hourglass.workflow.authoring.gate_checks import check_gates, is_corrected
 from hourglass.workflow.authoring.requirements import POLICIES
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
+from hourglass.workflow.authoring.uninsured_waits import with_uninsured_waits
 from hourglass.workflow.authoring.waits import with_stored_wait
 from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
 from hourglass.workflow.conditions.forms import NEVER
@@ -107,7 +108,7 @@ def compile_workflow(
         _check_tick_value_size(phase, compiled_phase)
         _check_fallback_type(phase, compiled_phase, phases)
     check_gates(phases, rules)
-    return definition
+    return with_uninsured_waits(definition)
 
 
 def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules) -> PhaseDefinition:
