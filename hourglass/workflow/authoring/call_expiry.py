@@ -7,7 +7,7 @@ from typing import Any
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.default_attempts import count_attempts
-from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_dependencies
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_dependencies, with_fallbacks
 from hourglass.workflow.conditions.trigger_conditions import (
     BlockThreshold,
     CallReturnsTrue,
@@ -123,6 +123,8 @@ def with_alarm_streams(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     expires = phase.settings.calls_expire_s not in (None, OWED)
     if not expires or PLANS[phase.phase_type].ticks or len(streams) < len(sources):
         return phase
+    if any(_awaited(other) and phase in with_fallbacks(other, [*earlier, phase]) for other in earlier):
+        return phase  # It starts only after the wait of the phase that it replaces.
     # A handler gets only its dependencies' results. A fallback must have the same dependencies as its phase.
     if phase.settings.on_failure in ("fail", "continue"):
         phase = with_dependencies(phase, streams)

@@ -4,7 +4,7 @@ import pytest
 from meaning.comparison import following
 
 from agent.performers.python_worker import encode_result
-from hourglass import Call, Context, Workflow, any_of, contract, found
+from hourglass import Call, Context, Workflow, all_of, any_of, chain_event, contract, found
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.rules import Rules, pin_rules
 from hourglass.workflow.streams.actions import split_terms
@@ -80,7 +80,7 @@ async def date_with(decorator, *alarms):
         streams = {add_stream(monitor, f"stream{number}"): alarm for number, alarm in enumerate(alarms)}
         response = decorator(monitor, *streams)(pause)
         dependencies = [monitor.phases[index] for index in monitor.compile().phases[-1].dependencies]
-    results = {phase: streams.get(phase, True) for phase in dependencies}
+    results = {phase: streams.get(phase, True) for phase in dependencies if phase._awaits is None}
     encoded = await encode_result(response, context_for(response, results=results), VAULT.pause(), False)
     return split_terms(encoded)[0].read_at
 
@@ -108,3 +108,22 @@ async def test_a_response_to_either_stream_is_not_dated_before_both_have_ended(o
         return flow.when(any_of(found(first), found(second)), **OPTIONS)
 
     assert await date_with(decorator, Found(True, ALARM_AT), other) == date
+
+
+@pytest.mark.parametrize("form", ["branch", "function", "conditional", "no wait"])
+async def test_the_fallback_of_a_wait_is_not_dated_by_the_alarm_before_that_wait(form):
+    confirmed = chain_event("0x" + "11" * 20, "Confirmed()")
+
+    async def first(ctx: Context) -> Call:
+        return VAULT.pause()
+
+    def decorator(flow, stream):
+        options = {"after": [stream], "timeout": "1h", "on_failure": "pause", **OPTIONS}
+        if form == "conditional":
+            flow.conditional(when=confirmed, **options)(first)
+        else:
+            waits = {"branch": all_of(found(stream), confirmed), "function": lambda ctx: confirmed}
+            flow.when(waits.get(form, found(stream)), **options)(first)
+        return flow.immediate(after=[stream], timeout="1m", **OPTIONS)
+
+    assert await date_with(decorator, Found(True, ALARM_AT)) == (ALARM_AT if form == "no wait" else 0)
