@@ -169,6 +169,7 @@ def test_an_attempt_outlasts_the_expiring_call_that_it_awaits():
             "a = when(at_time(5), timeout=60, on_failure='c'); b = otherwise(a); c = immediate(timeout=60)",
             "from a function",
         ),
+        ("a_wait = immediate(timeout=60); a = when(PAID, timeout=60)", "its wait runs as a phase named"),
         ("a = immediate(timeout=60, on_failure='b'); b = when(PAID, timeout=60)", "with `conditional`"),
     ],
 )
@@ -288,3 +289,21 @@ async def act(ctx: Context) -> Call: ...
 """
     with pytest.raises(DefinitionError, match="can use up one of its attempts"):
         load("last = join([n])", helpers=CALLS + phase).flow.compile()
+
+
+@pytest.mark.parametrize(
+    ("test", "runs"),
+    [
+        ("at_time(5)", {1: True}),
+        ("all_of(n > 5, at_time(5))", {1: False, 7: True}),
+        ("all_of(any_of(n > 5, n < 2), at_time(5))", {1: True, 3: False, 7: True}),
+        ("all_of(not_(n > 5), any_of(PAID, at_time(5)))", {1: True, 7: False}),
+    ],
+)
+@on_virtual_time
+async def test_the_form_that_prevents_insurance_skips_a_wait_in_the_same_executions(test, runs):
+    module = load(f"act = when({test}, timeout='1h')", helpers="flow.timeout = '1d'\n")
+    async with memory_network(module.flow, weights=(1,)) as network:
+        for value, is_run in runs.items():
+            await network.ended(execution := await network.execute(str(value).encode()))
+            assert network.status(execution, module.act.index).name == ("COMPLETED" if is_run else "SKIPPED")

@@ -63,6 +63,11 @@ def add_wait(phase: Phase[Any], earlier: Phases) -> list[Phase[Any]]:
         return True  # Agents sign without running it, because their slashing protection relies on this value.
 
     waiter = build_bool_phase(phase, has_held, SUFFIX)
+    if any(other.name == waiter.name for other in earlier):
+        raise DefinitionError(
+            f"phase {phase.name!r}: its wait runs as a phase named {waiter.name!r}, but another phase has that name: "
+            "rename one of them."
+        )
     on_failure = "continue" if phase.settings.on_failure == "continue" else "fail"
     waiter = replace(
         waiter,
