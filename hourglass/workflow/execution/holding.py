@@ -3,11 +3,14 @@
 While the timeout is withheld, the next attempt does not start, so an outage of any length costs one attempt.
 """
 
+from collections.abc import Sequence
+
 from hourglass.workflow.call_marks import is_marked, owes_calls
 from hourglass.workflow.conditions.stored_waits import is_open_ended_wait, wait_of
-from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
+from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.execution.recovery import LONGEST_WAIT_S
+from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     MAX_OWED_AGE_S,
@@ -28,10 +31,8 @@ def may_hold(
     # A policy's short limit on an upstream result's age protects consumers, and a hold would extend it.
     if event is not None and upstream_trust_of(event.topics) is not None and not owes_calls(definition):
         return False
-    if phase.fallback is not None:
-        fallback = definition.phases[phase.fallback]
-        if (fallback.options.avs, fallback.operator_set_id) != (phase.options.avs, phase.operator_set_id):
-            return False  # The author has provided for this very outage.
+    if any(_needs_other_quorum(other, phase) for other in _list_stand_ins(definition, attempt.phase_index)):
+        return False  # The author has provided for this very outage.
     # Operators that miss the start of a wait's next attempt cannot end it before another whole window has passed.
     if owes_calls(definition) or wait_of(phase) is not None:
         return True
@@ -41,6 +42,25 @@ def may_hold(
     ends_execution = is_last and phase.options.on_failure is FailurePolicy.FAIL_EXECUTION
     # A late attempt would decide on earlier results that have gone stale. A resumed execution observes them afresh.
     return not has_results or (ends_execution and is_marked(definition))
+
+
+def _list_stand_ins(definition: WorkflowDefinition, index: PhaseIndex) -> Sequence[PhaseDefinition]:
+    """Return the phases that may go on in place of one that has missed its deadlines."""
+    members = [definition.phases[member] for member in definition.fallback_chain(index)]
+    is_optional = members[-1].options.on_failure is FailurePolicy.CONTINUE
+    # In a marked workflow, an outage must not decide that a call is made without an optional check.
+    if is_optional and not is_marked(definition) and wait_of(members[0]) is None:
+        return definition.phases
+    return members
+
+
+def _needs_other_quorum(other: PhaseDefinition, phase: PhaseDefinition) -> bool:
+    """Return True if `other` can have a quorum while `phase` has none."""
+    return (
+        (other.options.avs, other.operator_set_id) != (phase.options.avs, phase.operator_set_id)
+        or other.consensus_threshold < phase.consensus_threshold
+        or other.required_stake < phase.required_stake
+    )
 
 
 def earliest_timeout(definition: WorkflowDefinition, attempt: PhaseStarted) -> int:

@@ -265,6 +265,25 @@ def test_no_hold_delays_another_operator_set_or_extends_a_policys_limit():
     assert hold_s(GUARD, payload=encode_event_payload(guarded)) == 0
 
 
+@pytest.mark.parametrize(
+    "easier", [{"operator_set_id": 99}, {"consensus_threshold": 1}, {"required_stake": 0}]
+)
+def test_no_hold_delays_a_phase_that_can_have_a_quorum_in_place_of_the_missed_one(easier):
+    def phase(mark=b"", **options):
+        return samples.phase(metadata=mark, required_stake=1, options=PhaseOptions(**options))
+
+    def falling_back_to(index):
+        return phase(OWED_MARKER, on_failure=FailurePolicy.FALLBACK, fallback_phase=index)
+
+    fallbacks = WorkflowDefinition(
+        "service", (falling_back_to(1), falling_back_to(2), replace(phase(), **easier))
+    )
+    assert [hold_s(fallbacks, index) for index in range(3)] == [0, 0, MONTH]
+    optional = phase(on_failure=FailurePolicy.CONTINUE)
+    for mark, changes, expected in ((b"", easier, 0), (b"", {}, DAY), (CALLS_MARKER, easier, DAY)):
+        assert hold_s(WorkflowDefinition("service", (optional, replace(phase(mark), **changes)))) == expected
+
+
 def test_only_owed_work_outlives_the_limit_of_a_guarded_result():
     topics, later = (PHASE_COMPLETED_TOPIC, *[b"\x01" * 32] * 7), TIME + 20 * DAY
     assert hold_s(OWING, payload=encode_event_payload(replace(EVENT, topics=topics))) == MONTH
