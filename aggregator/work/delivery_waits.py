@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from aggregator.attempt.terms import AttemptContext
 from hourglass.chain.executions.authorization import Accounts
 from hourglass.chain.executions.objections import Objections
+from hourglass.chain.executions.successors import may_get_successor
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.lapsing import can_lapse, has_negated_wait, read_lifetimes
@@ -34,8 +35,6 @@ class DeliveryWait:
     definition: WorkflowDefinition
     execution: ExecutionView
     terms: AttemptContext
-    has_successor: bool
-    """True if a schedule has started the execution for an event."""
     _number: int | None = None
     _judged_at: int = 0
 
@@ -74,16 +73,19 @@ class DeliveryWait:
     async def _is_left_to_resume(self, head: Block) -> bool:
         """Return True if the execution has waited long enough, and its failure would cost the event nothing."""
         if (
-            not self.has_successor
-            or self.terms.phase.options.on_failure is not FailurePolicy.FAIL_EXECUTION
+            self.terms.phase.options.on_failure is not FailurePolicy.FAIL_EXECUTION
             or head.timestamp < max(self.execution.started_at, self._judged_at) + LOCKED_S
         ):
             return False
         execution = await self.chain.execution(self.execution.execution_id) or self.execution
         objections = Objections(self.chain, self.accounts, may_cancel=True)
-        is_resumable = not await self._has_other_open_phase(execution) and (
-            (objection := await objections.object_to_automatic_resume(execution)) is None
-            or not objection.is_final
+        is_resumable = (
+            await may_get_successor(self.chain, self.accounts, execution)
+            and not await self._has_other_open_phase(execution)
+            and (
+                (objection := await objections.object_to_automatic_resume(execution)) is None
+                or not objection.is_final
+            )
         )
         # The objections search logs, so a refusal is not judged again at every poll.
         self._judged_at = 0 if is_resumable else head.timestamp

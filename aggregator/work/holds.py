@@ -5,13 +5,13 @@ from aggregator.work.delivery_waits import DeliveryWait
 from aggregator.work.phases import OpenAttempt
 from aggregator.work.roll_call import LatestTable, ReadLatestTable
 from aggregator.work.timeouts import Hold
+from hourglass.chain.executions.successors import may_get_successor
 from hourglass.chain.port import Chain
 from hourglass.chain.tables.acceptance import LATEST, TableCheck, TableId
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.holding import earliest_timeout, hold_until, may_hold
 from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp
-from hourglass.workflow.starting_event import decode_event_payload
 
 
 async def find_hold(source: PhaseSource, read_latest: ReadLatestTable, attempt: OpenAttempt) -> Hold | None:
@@ -44,15 +44,14 @@ async def find_hold(source: PhaseSource, read_latest: ReadLatestTable, attempt: 
         latest = await read_latest(started.operator_set)
         terms = await source.read_context(attempt.work, None if latest is None else latest.table)
     accounts, definition = source.initiators, workflow.definition
-    has_successor = (
-        decode_event_payload(execution.payload) is not None
-        and await source.causes.authorization.owner_of(execution.initiator) != execution.initiator
-    )
     if accounts is not None:
-        wait = DeliveryWait(source.chain, accounts, definition, execution, terms, has_successor)
+        wait = DeliveryWait(source.chain, accounts, definition, execution, terms)
         if await wait.is_pending():
             return Hold(terms, until, awaits_delivery=wait.is_pending)
-    return Hold(terms, until, 0 if has_successor else earliest_timeout(definition, started))
+    not_before = earliest_timeout(definition, started)
+    if not_before and await may_get_successor(source.chain, accounts, execution):
+        not_before = 0
+    return Hold(terms, until, not_before)
 
 
 async def read_latest_table(

@@ -3,7 +3,7 @@
 from functools import partial
 
 import pytest
-from life.call_events import change_account
+from life.call_events import change_account, changed
 from life.chain import now
 from life.launch import DAY, HOUR, MINUTE
 
@@ -13,10 +13,10 @@ from hourglass.reasons import Reason
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.handler.http import HttpRefusedError
 from hourglass.workflow.rules import Rules
-from outages.actions import STRANGER, reboot_together
+from outages.actions import STRANGER, reboot_together, stopped
 from outages.outcomes import ABANDONED, describe, is_unhealthy
 from outages.rig import FORWARDER, cover, play
-from outages.workflows import OWED, Bug, claims, on_opened
+from outages.workflows import OWED, Bug, claims, on_opened, two_steps
 
 EXPIRING = {"deliver_to": FORWARDER, "calls_expire": "5m"}
 
@@ -237,3 +237,43 @@ def test_an_owed_call_that_an_outage_has_left_behind_a_later_call_is_reported():
         assert (len(world.executions), world.service.calls) == (1, {cover.approve(1).data: 1})
 
     play(build, script)
+
+
+def test_a_fallback_with_a_lower_threshold_acts_while_its_phase_has_no_quorum():
+    def build():
+        flow = on_opened("guard")
+
+        @flow.immediate(timeout="2m", threshold="50%", **EXPIRING)
+        async def pause_with_half(ctx: Context) -> Call:
+            return cover.pause()
+
+        @flow.immediate(timeout="2m", on_failure=pause_with_half, **EXPIRING)
+        async def pause(ctx: Context) -> Call:
+            return cover.pause()
+
+        return flow
+
+    async def script(world):
+        async with stopped(world.operators[:1]):
+            world.service.emit(1)
+            assert await world.wait_for(lambda: world.service.calls, 10 * MINUTE), await describe(world)
+
+    play(build, script, operators=2)
+
+
+@pytest.mark.parametrize("is_resumed", [False, True], ids=["paused", "paused and resumed"])
+def test_a_wait_for_a_stuck_delivery_is_not_left_to_a_schedule_that_would_not_resume_it(is_resumed):
+    async def script(world):
+        with changed(world.service, is_paused=True):
+            world.service.emit(1)
+            await world.sleep(20 * MINUTE)
+            for is_paused in (True, False) if is_resumed else (True,):
+                world.author.set_paused(is_paused)
+                await world.stay_awake(MINUTE)
+            await world.sleep(HOUR)
+            await world.stay_awake(2 * MINUTE)
+            await world.sleep(HOUR)
+        await world.wait_for(lambda: world.service.count(cover.pay(1)), 2 * HOUR)
+        assert world.service.calls == {cover.approve(1).data: 1, cover.pay(1).data: 1}, await describe(world)
+
+    play(two_steps, script)

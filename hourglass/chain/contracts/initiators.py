@@ -77,6 +77,13 @@ class EvmInitiators:
         """Return True if the creator has authorized the account to start executions on the creator's behalf."""
         return self.deliveries is not None and await self.deliveries.is_sponsored_starter(creator, account)
 
+    async def is_running(self, schedule: Address) -> bool:
+        """Return True unless the schedule is paused or has ended."""
+        (_, _, runs), (_, _, is_paused, *_) = await self.chain.view(
+            load_contract("EventSchedule"), schedule, "standing"
+        )
+        return bool(runs) and not is_paused
+
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that triggered a schedule's execution for this event.
 

@@ -60,6 +60,10 @@ Places = Sequence[tuple[VersionPhase, PastResult]]
 class ResumeAccounts(DeliveryRecords, ScheduleOwners, Protocol):
     """The facts about schedules and deliveries that a retry depends on. Every method may raise ChainError."""
 
+    async def is_running(self, schedule: Address) -> bool:
+        """Return True unless the schedule is paused or has ended."""
+        ...
+
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
         ...

@@ -30,6 +30,11 @@ class MemoryInitiators:
         """Return True if the creator has authorized the account to start executions on the creator's behalf."""
         return (creator, account) in self.chain.visible_state.starters
 
+    async def is_running(self, schedule: Address) -> bool:
+        """Return True unless the schedule is paused or has ended."""
+        record = (await self.chain.visible_head_with_state()).state.schedules[schedule]
+        return bool(record.limits.runs) and not record.is_paused
+
     async def event_starter(self, schedule: Address, event: StartingEvent) -> Address | None:
         """Return the account that most recently started an execution for this event.
 

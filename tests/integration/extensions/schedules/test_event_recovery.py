@@ -7,6 +7,7 @@ import pytest
 from integration.extensions.schedules.test_schedules_port import (
     ETHER,
     HOUR,
+    LIMITS,
     MOVED,
     UNLISTED,
     scene,
@@ -15,12 +16,15 @@ from integration.extensions.schedules.test_schedules_port import (
 
 from hourglass.chain.calls import CallContract, CheckPhaseTimeout
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.evm_code import op
+from hourglass.chain.executions.successors import may_get_successor
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, TIMEOUT_S
 from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.workflow.call_marks import OWED_MARKER
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.identifiers import Address, BlockNumber
@@ -86,6 +90,25 @@ async def test_only_an_aggregator_can_give_an_event_up_and_it_stays_so_after_the
         await scene.world.send(CallContract(chain.state_machine, data))
         fresh = type(scene.schedules)(chain, scene.schedules.address)
         assert (await fresh.prepare_start(aggregator_s, scene.me)).reason is Reason.PERMANENT_ERROR
+
+
+async def test_an_execution_may_get_a_successor_only_while_its_schedule_has_run_since_the_event(scene):
+    chain, made = scene.world.chain, await watch(scene)
+    is_real = isinstance(chain, EvmChain)
+    accounts = EvmInitiators(chain, schedules=scene.schedules) if is_real else MemoryInitiators(chain)
+
+    async def start(number):
+        return await chain.execution(await scene.start(await emit(scene, made, number)))
+
+    first = await start(1)
+    assert await may_get_successor(chain, accounts, first)
+    for is_paused in (True, False):
+        await scene.by_owner(made.address, "setPaused", is_paused)
+        assert not await may_get_successor(chain, accounts, first)
+    second = await start(2)
+    assert await may_get_successor(chain, accounts, second)
+    await scene.by_owner(made.address, "setLimits", replace(LIMITS, runs=0).as_tuple())
+    assert not await may_get_successor(chain, accounts, second)
 
 
 async def test_only_an_event_whose_versions_all_owe_calls_lives_for_thirty_days(scene):
