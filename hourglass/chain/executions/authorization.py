@@ -58,6 +58,11 @@ class UnauthorizedUpstream:
     """The objection of a trust policy or of a rule for results, or "" if no creator authorized the initiator."""
     repetition: Repetition | None = None
 
+    @property
+    def is_about_trust(self) -> bool:
+        """True if a change of a policy or of the trusted starters may end the objection."""
+        return self.repetition is None and self.policy_objection not in (MALFORMED_RESULT, PLACEHOLDER_RESULT)
+
     def __str__(self) -> str:
         problem = self.policy_objection or f"was started by {self.execution.initiator}"
         return f"Upstream execution 0x{self.execution.execution_id.hex()} {problem}."

@@ -33,6 +33,7 @@ from aggregator.leader_rotation import (
 from aggregator.session_driver import SendCall
 from aggregator.supervision import supervise
 from aggregator.work.base import Work
+from hourglass.chain.block_time import require_block
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.port import Block
@@ -65,6 +66,7 @@ from hourglass.extensions.schedules.contracts.status import (
     PossibleStart,
 )
 from hourglass.reasons import Reason
+from hourglass.workflow.call_marks import owes_calls
 from hourglass.workflow.execution.events import (
     LoggedEvent,
     WorkflowCompleted,
@@ -73,6 +75,7 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.starting_event import max_start_delay_s
 
 LIST_REFRESH_S = 30.0
 LIST_REFRESH_POLLS = 30
@@ -485,8 +488,21 @@ class StartWork(Work[DueStart]):
                     Reason.NOT_DUE, "The schedule was resumed after the event.", is_over=True
                 )
             if (rejection := await check_upstream(self.authorization, known.creator, occurrence)) is not None:
-                return rejection
+                may_restart = rejection.may_restart and await self._may_start_later(known, occurrence)
+                return replace(rejection, may_restart=may_restart)
         return await self.schedules.prepare_start(occurrence, self.turns.me, self.authorization.accounts)
+
+    async def _may_start_later(self, overview: ScheduleOverview, occurrence: Occurrence) -> bool:
+        """Return True if the event is still alive, so that a change of trust can start it without a restart."""
+        assert occurrence.event is not None
+        if not await self._acts_for_creator(overview):
+            return False
+        chain = self.authorization.chain
+        if (version := await chain.latest_workflow(overview.creator, overview.workflow)) is None:
+            return False
+        block = await require_block(chain, BlockNumber(occurrence.at))
+        life_s = max_start_delay_s(occurrence.event.topics, owes_calls(version.definition))
+        return (await chain.head()).timestamp <= block.timestamp + life_s
 
     def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
         occurrence, before = start.occurrence, start.progress.error

@@ -136,4 +136,10 @@ async def check_upstream(
     if upstream.repetition is Repetition.UNDECIDED:
         return StartRejection(Reason.NOT_DUE, str(upstream))
     is_lost = upstream.repetition is Repetition.POSSIBLE
-    return StartRejection(Reason.START_UNAUTHORIZED, str(upstream), is_over=True, is_abandoned=is_lost)
+    return StartRejection(
+        Reason.START_UNAUTHORIZED,
+        str(upstream),
+        is_over=True,
+        may_restart=upstream.is_about_trust,
+        is_abandoned=is_lost,
+    )

@@ -4,10 +4,12 @@ import asyncio
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 import structlog
+from support import samples
 from support.waiting import on_virtual_time
 
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
@@ -16,7 +18,7 @@ from aggregator.extensions.schedules.metrics import schedule_metric_families
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.events.watcher import HeadAdvanced
-from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.authorization import PLACEHOLDER_RESULT, Authorization, UnauthorizedUpstream
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.port import NO_TRANSACTION, Block
 from hourglass.errors import ChainError, RevertedError
@@ -33,6 +35,8 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.call_marks import OWED_MARKER
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
@@ -439,3 +443,46 @@ async def test_a_blocked_schedule_reports_its_cause_without_gaps_and_starts_righ
         await asyncio.sleep(5)
         assert (worker.started, failing()) == (1, [])
         task.cancel()
+
+
+@pytest.mark.parametrize(
+    ("owner", "objection", "trusted_after_s", "is_started"),
+    [
+        (OTHER, "", 3 * 86_400, True),
+        (OTHER, "ran a definition which the policy does not trust", 3_600, True),
+        (OTHER, "", 31 * 86_400, False),
+        (OTHER, PLACEHOLDER_RESULT, 3_600, False),
+        (STRANGER, "", 3_600, False),
+    ],
+)
+@on_virtual_time
+async def test_a_rejected_upstream_result_starts_if_it_is_trusted_within_its_life(
+    owner: Address, objection: str, trusted_after_s: int, is_started: bool
+) -> None:
+    one, now = for_events(numbered(1), owner), asyncio.get_running_loop().time
+    (event,), began = events(one.schedule, 1), now()
+    contract = Contract([one], {one.schedule: (event,)})
+    owing = WorkflowDefinition("service", (samples.phase(metadata=OWED_MARKER),))
+
+    class Chain:
+        async def head(self) -> Block:
+            return Block(2_000, b"", b"", int(now() - began))
+
+        async def block(self, number: int) -> Block:
+            return Block(number, b"", b"", 0)
+
+        async def latest_workflow(self, _creator: Address, _name: str) -> Any:
+            return SimpleNamespace(definition=owing)
+
+    class Upstream(Authorization):
+        async def find_unauthorized_upstream(self, *_: Any) -> UnauthorizedUpstream | None:
+            execution = SimpleNamespace(execution_id=bytes(32), initiator=STRANGER)
+            return UnauthorizedUpstream(execution, objection) if now() < began + trusted_after_s else None
+
+    job = replace(aggregator(contract, ME, turn_s=0.0), authorization=Upstream(Chain()))
+    start = job.starts.track_event(event, now())
+    job.for_events = {one.schedule: one}
+    while not start.is_final and not contract.started:
+        await job.process_item(start)
+        await asyncio.sleep(start.progress.next_try - now())
+    assert contract.started == [event] * is_started
