@@ -12,11 +12,16 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.objections import NextExecution, Objections
+from hourglass.chain.executions.resume_plan import RetryStart
+from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.terminal_text import Line, WarningLine
 from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.port import (
     HELD_GAS_PRICE_WEI,
@@ -54,7 +59,6 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.watching import starts_by_watching
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
-from hourglass.workflow.starting_event import max_start_delay_s
 
 MAX_STARTS = 32
 """The most events that are started for one schedule. Anyone may emit them, and the creator pays the gas."""
@@ -409,7 +413,8 @@ async def start_pending_events(account: ScheduleAccount, old: EventSchedule, new
     """Start the old schedule's events that match the new one, and precede its block. Raises ChainError."""
     started, left, excluded, cause = 0, 0, 0, f"Only {MAX_STARTS} are started."
     # The old schedule starts the new code, which must get only what its own trigger lets through.
-    matching = {_identity(event) async for event in _scan(account, replace(new, since=old.since), new.since)}
+    narrowed = replace(new, address=old.address, since=old.since)
+    matching = {_identity(event) async for event in _scan(account, narrowed, new.since)}
     async for occurrence in _find_pending(account, old, new.since):
         if _identity(occurrence) not in matching:
             excluded += 1
@@ -436,6 +441,9 @@ async def _scan(
     since = None
     while since is None or since < before:
         scan = await account.schedules.scan_events((schedule,), since)
+        if since is None:
+            async for occurrence in account.schedules.scan_past_events(schedule, min(scan.first, before)):
+                yield occurrence
         for occurrence in scan.occurrences:
             if occurrence.at < before:
                 yield occurrence
@@ -446,12 +454,22 @@ async def _find_pending(
     account: ScheduleAccount, schedule: EventSchedule, before: BlockNumber
 ) -> AsyncIterator[Occurrence]:
     """Yield the events that an aggregator would still start, and that operators would accept."""
-    oldest = (await account.chain.head()).timestamp - max_start_delay_s(schedule.topics)
+    chain = account.chain
+    if (latest := await chain.latest_workflow(account.address, schedule.workflow)) is None:
+        return
+    deliveries = await open_deliveries(chain, account.network.chain)
+    objections = Objections(chain, EvmInitiators(chain, deliveries, account.schedules))
     async for occurrence in _scan(account, schedule, before):
-        if not await _has_started(account, occurrence):
-            block = await account.chain.block(BlockNumber(occurrence.at))
-            if block is not None and block.timestamp > oldest:
-                yield occurrence
+        assert occurrence.event is not None
+        if await _has_started(account, occurrence):
+            continue
+        if (located := await locate_starting_event(chain, occurrence.event)) is None:
+            continue
+        start = RetryStart((await chain.head()).timestamp, is_by_owner=False)
+        if not await objections.object_to_aggregator(
+            NextExecution(schedule.address, *located, latest, start)
+        ):
+            yield occurrence
 
 
 async def _has_started(account: ScheduleAccount, occurrence: Occurrence) -> bool:

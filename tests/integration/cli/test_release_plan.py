@@ -19,6 +19,7 @@ from typer.testing import CliRunner, Result
 
 from hourglass import Workflow
 from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.sender import TransactionSender
@@ -40,7 +41,7 @@ from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.starting import start
 from hourglass.workflow.release import release_of
 from hourglass.workflow.schedules.terms import build_schedule
-from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, encode_event_payload
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
 
@@ -533,3 +534,25 @@ async def test_a_revived_schedule_starts_no_event_from_the_time_when_it_had_ende
     scan = await account.schedules.scan_events((overview.awaits,), None)
     assert overview.is_active
     assert [each.event.transaction_hash for each in scan.occurrences] == emitted[1:]
+
+
+async def test_a_changed_trigger_starts_the_waiting_events_that_an_aggregator_would(editor: Editor) -> None:
+    account, other = editor.account, TransactionSender(editor.account.chain, editor.anvil.accounts[5])
+    await editor.anvil.request("anvil_setCode", str(EMITTER), LOGGER_CODE)
+    await editor.publish({"job": [on_event(100)]})
+    (old,) = await editor.schedules()
+
+    async def emit(age_s: int = 0) -> StartingEvent:
+        await other.send(CallContract(EMITTER, keccak(b"Requested(uint256)") + (2_000).to_bytes(32, "big")))
+        scan = await account.schedules.scan_events((old.awaits,), (await account.chain.head()).number)
+        await editor.anvil.request("evm_increaseTime", age_s)
+        await editor.anvil.request("evm_mine")
+        return scan.occurrences[-1].event
+
+    too_old, waiting, by_hand = await emit(17 * HOUR_S), await emit(8 * HOUR_S), await emit()
+    version = await account.chain.latest_workflow(account.address, "job")
+    await start(account.chain, account.sender, version, encode_event_payload(by_hand))
+    await editor.publish({"job": [on_event(1_000)]})
+    initiators = EvmInitiators(account.chain)
+    starters = [await initiators.event_starter(old.schedule, each) for each in (too_old, waiting, by_hand)]
+    assert list(map(any, starters)) == [False, True, False]
