@@ -377,7 +377,7 @@ def _build_context(workflow: Workflow, request: Message, chain: ChainSource | No
     others = only_declared(workflow.chains, request.get("open_chain", open_no_chain))
     reader = None
     if at is not None and chain is not None:
-        forwarders = forwarders_of(workflow.phases[request["phase"]])
+        forwarders = forwarders_of(find_waiting_branch(workflow.phases[request["phase"]], workflow.phases))
         reader = ChainReader(at[0], at[1], chain, [], others, _forwarders=forwarders)
     kind: Callable[..., Context] = Context
     if request.get("ahead"):

@@ -1,6 +1,7 @@
 """The definitions and warnings of branches that wait, and how their ends are told."""
 
 import asyncio
+from collections import defaultdict
 
 import pytest
 from meaning.comparison import following
@@ -10,6 +11,7 @@ from simulation.test_replay import replayed, verdicts
 from simulation.virtual_http import on_virtual_time_with_http
 from support.waiting import on_virtual_time
 
+from agent.performers import python_worker
 from hourglass import Context, Workflow, chain_event, found
 from hourglass.errors import DefinitionError
 from hourglass.extensions.costs.executions import find_actions, idle_duration_s
@@ -307,3 +309,17 @@ async def test_the_form_that_prevents_insurance_skips_a_wait_in_the_same_executi
         for value, is_run in runs.items():
             await network.ended(execution := await network.execute(str(value).encode()))
             assert network.status(execution, module.act.index).name == ("COMPLETED" if is_run else "SKIPPED")
+
+
+def test_a_waiting_function_simulates_calls_from_the_forwarder_of_its_branch():
+    phases = f"""
+@flow.when(lambda ctx: PAID, timeout='1h', {DELIVERS}, calls_expire='never')
+async def pay(ctx: Context) -> Call: ...
+"""
+    flow = load("last = join([n])", helpers=phases).flow
+    waiter, branch = (next(each for each in flow.phases if each.name == name) for name in ("pay_wait", "pay"))
+    request = defaultdict(
+        lambda: None, phase=waiter.index, chain=(1, 1), results=(), operator=bytes(20), attempt=1
+    )
+    context = python_worker._build_context(flow, request, chain=object())
+    assert [each.account for each in context.chain._forwarders] == [branch.settings.consumer.account]
