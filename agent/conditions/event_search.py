@@ -14,6 +14,7 @@ from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, HandlerError
 from hourglass.reasons import Reason
+from hourglass.workflow.call_marks import returns_calls
 from hourglass.workflow.conditions.trigger_conditions import (
     ChainEvent,
     Condition,
@@ -255,6 +256,10 @@ class EventSearch:
         """Return the block in which the result was delivered to the consumer, or None if it has not been delivered."""
         code = self.code
         slot, view = code.request.slot, code.snapshot.view
+        result = dict(code.request.dependency_results).get(awaited.phase_index)
+        if result == b"" and returns_calls(code.snapshot.phases[awaited.phase_index]):
+            # No call was needed. A forwarder may reject the empty result for good, and nothing reports that.
+            return since
         if awaited.chain_id is not None:
             delivery_key = view.workflow_id, slot.execution_id, producer_index
             # The destination chain's connection is shared, so first take a request from the source chain's budget.

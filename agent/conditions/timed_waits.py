@@ -104,9 +104,8 @@ class TimedWaits:
         window, logs = await self._prolong(stated, first, condition, confirmed)
         held = await self._find_held(first, condition, window, logs, started, confirmed)
         has_lapsed = held is None and window.has_passed
-        relies_on_absence = (
-            bool(chain_events(condition)) if has_lapsed else held is not None and has_negated_event(condition)
-        )
+        may_be_vetoed = held is not None and has_negated_event(condition, code.request.dependency_results)
+        relies_on_absence = bool(chain_events(condition)) if has_lapsed else may_be_vetoed
         if relies_on_absence and await self._search(first).omits_earlier_events():
             detail = "The awaited event may have come before this execution, too long ago to search for it."
             return Rejection(Reason.EVENT_TOO_OLD, detail)
@@ -170,7 +169,7 @@ class TimedWaits:
     ) -> tuple[Window, FoundEvents | None]:
         """Keep the window open for the parts that may not lapse yet. Also return the logs, if they were needed."""
         results, timeout_s = first.request.dependency_results, stated.end - stated.start.time
-        lifetimes = read_lifetimes(results, first.snapshot.phases)
+        lifetimes = read_lifetimes(results)
         if not stated.has_passed or max(list_least_waits(condition, lifetimes), default=0) <= timeout_s:
             return stated, None
         logs = await self._search(first).find(condition, confirmed.block)

@@ -4,12 +4,13 @@ Logs and headers date events, times and deliveries on the source chain. A view c
 was made. A condition has held only at a moment at which it is true whatever its unknown parts were.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from agent.conditions.event_search import FoundEvents
 from agent.reading.read_point import ReadBlock
 from hourglass.workflow.conditions.forms import NEVER
+from hourglass.workflow.conditions.lapsing import Results
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
@@ -25,7 +26,6 @@ from hourglass.workflow.conditions.trigger_conditions import (
 )
 from hourglass.workflow.conditions.trigger_encoding import map_leaves
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
-from hourglass.workflow.identifiers import PhaseIndex
 
 UNKNOWN = TimeThreshold(1)
 """Stands for a part whose outcome is not known. Results do not decide it."""
@@ -36,7 +36,7 @@ class WaitHistory:
     """What an operator has found out about the parts of a wait."""
 
     condition: Condition
-    results: Sequence[tuple[PhaseIndex, bytes | None]]
+    results: Results
     logs: FoundEvents
     seen_at: ReadBlock | None
     """The moment to which the operator's view of other chains belongs, or None if that view must not count."""
@@ -98,7 +98,19 @@ class WaitHistory:
     @property
     def awaited_logs(self) -> FoundEvents:
         """The logs of the events that can make the condition true, unlike one under `not_`."""
-        return {event: self.logs[event] for event in _wanted_events(self.condition) if event in self.logs}
+        events = (part for part in self._wanted_parts if isinstance(part, ChainEvent))
+        return {event: self.logs[event] for event in events if event in self.logs}
+
+    @property
+    def first_answer_block(self) -> int | None:
+        """The block of the first event or delivery that can make the condition true."""
+        logged = (part for part in self._wanted_parts if isinstance(part, ChainEvent | ResultDelivered))
+        blocks = (find_block_of(part, self.logs) for part in logged)
+        return min((number for number in blocks if number is not None), default=None)
+
+    @property
+    def _wanted_parts(self) -> Iterator[Condition]:
+        return _list_parts(self.condition, self.results, negated=False)
 
 
 def find_block_of(leaf: Condition, logs: FoundEvents) -> int | None:
@@ -121,17 +133,20 @@ def has_undated_part(condition: Condition) -> bool:
     )
 
 
-def has_negated_event(condition: Condition) -> bool:
+def has_negated_event(condition: Condition, results: Results) -> bool:
     """Return True if an event that a search has missed could make the condition false."""
-    return any(True for _ in _wanted_events(condition, is_negated=True))
+    return any(isinstance(part, ChainEvent) for part in _list_parts(condition, results, negated=True))
 
 
-def _wanted_events(condition: Condition, is_negated: bool = False) -> Iterator[ChainEvent]:
+def _list_parts(condition: Condition, results: Results, negated: bool) -> Iterator[Condition]:
+    """Yield the leaves whose coming can make the condition true, or with `negated` false, given these results."""
+    if evaluate_from_results(condition, results) is negated:
+        return
     match condition:
         case Not(part):
-            yield from _wanted_events(part, not is_negated)
+            yield from _list_parts(part, results, not negated)
         case AllOf(parts) | AnyOf(parts):
             for part in parts:
-                yield from _wanted_events(part, is_negated)
-        case ChainEvent() if not is_negated:
+                yield from _list_parts(part, results, negated)
+        case _ if not negated:
             yield condition

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from agent.conditions.condition import ViewCalls, earliest_log
+from agent.conditions.condition import ViewCalls
 from agent.conditions.wait_history import WaitHistory
 from agent.reading.read_point import ReadBlock, fetch_block, first_block_at_or_after
 from hourglass.chain.endpoints.provider_errors import STATE_RETENTION_BLOCKS
@@ -73,10 +73,10 @@ class WindowSearch:
 
     async def _find_origin(self) -> ReadBlock:
         """Return the first moment to judge. An outage can delay the window past a limit that an answer has met."""
-        first, start = earliest_log(self.history.awaited_logs), self.window.start
-        if first is None or first.block >= start.block or not has_negated_wait(self.history.condition):
+        first, start = self.history.first_answer_block, self.window.start
+        if first is None or first >= start.block or not has_negated_wait(self.history.condition):
             return start
-        return await fetch_block(first.block, self.chain)
+        return await fetch_block(BlockNumber(first), self.chain)
 
     async def _list_moments(self, readable_from: int, others: Iterable[int]) -> list[ReadBlock]:
         origin, last = await self._find_origin(), self.window.last

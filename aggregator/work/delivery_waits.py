@@ -44,14 +44,14 @@ class DeliveryWait:
         if (wait := wait_of(phase)) is None or has_negated_wait(wait.condition):
             return False  # A negated part may end the window before the delivery comes.
         results = self.terms.dependency_results
-        lifetimes = read_lifetimes(results, self.definition.phases)
+        lifetimes = read_lifetimes(results)
         head = await self.chain.head()
         missing = [
             leaf
             for leaf in leaves_of(wait.condition)
             if isinstance(leaf, ResultDelivered)
             and leaf.chain_id is None
-            and dict(results).get(leaf.phase_index) is not None
+            and dict(results).get(leaf.phase_index)  # Operators await no delivery of an empty result.
             and (is_open_ended_wait(phase) or not can_lapse(leaf, lifetimes))
             and not await self._is_delivered(leaf.phase_index, head)
         ]

@@ -1,5 +1,7 @@
 """A wait's outcome, and what its branch sees, do not depend on an outage."""
 
+import asyncio
+
 import pytest
 from life.call_events import changed
 from life.chain import now
@@ -245,3 +247,33 @@ def test_an_answer_within_its_time_limit_counts_although_the_execution_starts_af
         assert paid_and_rejected(world) == (1, 0), await describe(world)
 
     play(review(answered_in_time, "10m", needs_event=True), script)
+
+
+def test_an_owed_call_follows_a_phase_that_needed_no_call_however_late_its_result_is_delivered():
+    def build():
+        flow = on_opened("responder")
+
+        @flow.immediate(timeout="2m", deliver_to=FORWARDER, calls_expire="5m")
+        async def freeze(ctx: Context) -> Call | None:
+            return None
+
+        @flow.when(delivered(freeze), timeout="5m", **OWED)
+        async def pay(ctx: Context) -> Call:
+            return cover.pay(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        world.awake_until = now() + 2 * MINUTE
+        while not (world.executions and world.chain.ledger._pool):
+            await asyncio.sleep(0.05)
+        async with stopped(world.aggregators):
+            await world.stay_awake(7 * MINUTE)
+            assert world.executions[0].phase(0).completed
+            assert not world.chain.state.processed_results
+        await world.stay_awake(MINUTE)
+        await world.wait_for(lambda: world.service.calls, 20 * MINUTE)
+        assert paid_and_rejected(world) == (1, 0), await describe(world)
+
+    play(build, script)

@@ -500,7 +500,8 @@ def _encode_view_call(
 def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Condition:
     """Require a dependency's result to have been delivered to its consumer contract.
 
-    If that phase ends without a result, a branch or a phase with `skip_if_unmet` is skipped at once.
+    If that phase ends without a result, a branch or a phase with `skip_if_unmet` is skipped at once. With
+    `rules: 2`, a phase that returns None or an empty list in place of calls counts as delivered at once.
 
     Args:
         phase: An earlier phase that has a consumer, or its index if it is in `after`.

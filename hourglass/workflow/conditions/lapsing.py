@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 
-from hourglass.workflow.call_marks import is_owed_phase
 from hourglass.workflow.conditions.forms import opposite
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
@@ -23,7 +22,6 @@ from hourglass.workflow.conditions.trigger_conditions import (
 )
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.conditions.waiting import is_left_to_operators
-from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.streams.actions import OWED, split_terms
 
@@ -32,14 +30,12 @@ Lifetimes = Mapping[PhaseIndex, int]
 """The lifetime of the calls of each phase that states `calls_expire`, in seconds, or OWED."""
 
 
-def read_lifetimes(results: Results, phases: Sequence[PhaseDefinition]) -> Lifetimes:
-    """Return the lifetimes that the results state. One without calls states none, but is delivered like them."""
+def read_lifetimes(results: Results) -> Lifetimes:
+    """Return the lifetimes that the results state."""
     lifetimes = {}
     for index, result in results:
         if (terms := split_terms(result or b"")[0]) is not None:
             lifetimes[index] = terms.lifetime_s
-        elif result == b"" and is_owed_phase(phases[index]):
-            lifetimes[index] = OWED
     return lifetimes
 
 

@@ -60,6 +60,7 @@ class History:
     logged_in: dict
     flipped_in: dict
     latest: int = FIRST
+    produced_in: int = FIRST
 
     def holds(self, condition, block):
         match condition:
@@ -97,7 +98,7 @@ class History:
     async def workflow(self, workflow_id): ...
 
     async def phase(self, execution_id, index):
-        return SimpleNamespace(status=PhaseStatus.COMPLETED, started_block=FIRST)
+        return SimpleNamespace(status=PhaseStatus.COMPLETED, started_block=self.produced_in)
 
     async def execution(self, execution_id):
         return SimpleNamespace(started_at=time_of(FIRST))

@@ -15,7 +15,7 @@ from agent.conditions.timed_waits import TimedWaits
 from agent.handlers import Invocation
 from agent.rules.checks import ChainSnapshot, Rejection
 from hourglass import Call, all_of, any_of, at_block, at_time, not_
-from hourglass.workflow.call_marks import OWED_MARKER
+from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
 from hourglass.workflow.conditions.stored_waits import LAPSED_RESULTS, StoredWait, WaitForm
 from hourglass.workflow.conditions.trigger_conditions import Comparison, ResultCompare, ResultDelivered
 from hourglass.workflow.streams.actions import CALL, OWED, CallTerms
@@ -37,7 +37,7 @@ class Destination:
         return self.chain.logged_in[DELIVERED] <= self.chain.latest
 
 
-def judge(condition, chain, block, started=FIRST, result=CALLS_OF[OWED], form=None):
+def judge(condition, chain, block, started=FIRST, result=CALLS_OF[OWED], form=None, marker=OWED_MARKER):
     """Return whether the wait has held, or None while it is open. Without a form, a function builds the condition."""
 
     async def compute_condition(_code):
@@ -51,7 +51,7 @@ def judge(condition, chain, block, started=FIRST, result=CALLS_OF[OWED], form=No
     request = samples.request()
     slot = request.slot._replace(phase_index=0, attempt=attempt)
     request = replace(request, slot=slot, dependency_results=((1, result),))
-    snapshot = ChainSnapshot(view, samples.TABLE, phase, phases=(phase, replace(phase, metadata=OWED_MARKER)))
+    snapshot = ChainSnapshot(view, samples.TABLE, phase, phases=(phase, replace(phase, metadata=marker)))
     handlers = SimpleNamespace(compute_condition=compute_condition)
     identity = SimpleNamespace(confirmations=0, deliveries=DELIVERIES)
     waits = TimedWaits(chain, handlers, identity, SearchCache(Destination(chain)))
@@ -101,16 +101,22 @@ def test_every_spelling_waits_for_what_must_come_and_then_holds(kind, wrap, come
     ("result", "delivered_in", "block", "expected"),
     [
         (CALLS_OF[OWED], NEVER, 5_000, None),
-        (b"", NEVER, 5_000, None),
         (CALLS_OF[600], NEVER, FIRST + 50, None),
         (CALLS_OF[600], FIRST + 50, FIRST + 55, True),
         (CALLS_OF[600], FIRST + 51, FIRST + 55, False),
         (b"a value", LAST + 1, LAST + 1, False),
     ],
-    ids=["owed", "owed, but None", "not yet expired", "before its expiry", "expired", "no call"],
+    ids=["owed", "not yet expired", "before its expiry", "expired", "no call"],
 )
 def test_a_delivery_lapses_only_when_its_call_has_expired(result, delivered_in, block, expected, form):
     assert judge(DELIVERED, history(delivered_in), block, result=result, form=form) is expected
+
+
+@pytest.mark.parametrize("form", [None, WaitForm.BOOL, WaitForm.PLACEHOLDER])
+@pytest.mark.parametrize("delivery", [DELIVERED, ELSEWHERE], ids=["source chain", "another chain"])
+@pytest.mark.parametrize(("marker", "expected"), [(OWED_MARKER, True), (CALLS_MARKER, True), (b"", None)])
+def test_a_phase_that_needed_no_call_counts_as_delivered_at_once(marker, expected, delivery, form):
+    assert judge(delivery, history(NEVER), FIRST, result=b"", form=form, marker=marker) is expected
 
 
 @pytest.mark.parametrize("answer", [ANSWER, CALLS[0]], ids=["event", "view call"])
@@ -136,3 +142,13 @@ def test_a_stated_limit_ends_the_wait_for_an_owed_call_at_the_same_block_after_a
     assert [judge(condition, chain, block) for block in (closes_in, closes_in + 1)] == [None, False]
     assert judge(condition, chain, 5_000, started=5_000) is False
     assert judge(condition, history(NEVER, closes_in, vetoed_in=150), 5_000, started=5_000) is True
+
+
+@pytest.mark.parametrize("started", [FIRST, 5_000])
+@pytest.mark.parametrize("limit", [at_time(time_of(50)), at_block(50)], ids=["time", "block"])
+@pytest.mark.parametrize(("delivered_in", "expected"), [(49, True), (50, False)])
+def test_a_delivery_within_its_limit_counts_although_the_window_begins_after_that_limit(
+    delivered_in, expected, limit, started
+):
+    chain = replace(history(delivered_in), produced_in=40)
+    assert judge(all_of(DELIVERED, not_(limit)), chain, started + WINDOW + 1, started) is expected

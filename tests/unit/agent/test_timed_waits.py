@@ -387,3 +387,10 @@ def test_a_phase_with_a_malformed_or_unknown_wait_is_refused(fields):
     phase = replace(WAITER, metadata=WAIT_MARKER + fields)
     assert wait_of(phase) is None
     assert evaluate(EVENT, Market(200), phase=phase)[1].reason is Reason.UNKNOWN_WORKFLOW
+
+
+def test_the_branch_gets_no_event_of_an_alternative_that_results_rule_out():
+    branch = replace(WAITER, dependencies=(0,), metadata=EndedWait(0, 300, True).encode())
+    chain = VetoedMarket(305, logged_in=295, vetoed_in=200)
+    _, met = evaluate(any_of(all_of(NEVER, VETO), EVENT), chain, 300, 1, branch)
+    assert met.awaited.block == 295
