@@ -105,6 +105,18 @@ def test_the_longest_timeout_still_loads_and_a_longer_one_does_not():
             "act = immediate(timeout=60, on_failure='b'); b = immediate(timeout=60, operator_set=2)",
             {"act": 1},
         ),
+        (
+            "act = immediate(timeout=60, on_failure='b'); b = immediate(timeout=60, threshold='51%')",
+            {"act": 1},
+        ),
+        (
+            "act = immediate(timeout=60, on_failure='b', required_stake=9); b = immediate(timeout=60)",
+            {"act": 1},
+        ),
+        (
+            "act = immediate(timeout=60, on_failure='b'); b = immediate(timeout=60, threshold='90%')",
+            {"act": 3},
+        ),
         ("act = conditional(when=delivered(expiring), timeout=60)", {"act": 1}),
     ],
 )

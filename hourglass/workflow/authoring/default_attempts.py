@@ -8,6 +8,7 @@ from hourglass.workflow.authoring.phase_lists import Phases, with_fallbacks
 from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.quorums import QuorumTerms
 from hourglass.workflow.streams.actions import OWED
 
 DEFAULT_ATTEMPTS = 3
@@ -30,11 +31,13 @@ def has_owed_calls(phases: Phases) -> bool:
 
 
 def gains_from_attempts(phase: Phase[Any], phases: Phases) -> bool:
-    """Return False if another attempt would repeat a series, prolong a `conditional`, or delay other operators."""
+    """Return False if another attempt would repeat a series, prolong a `conditional`, or delay another quorum."""
     waits = phase.trigger_mode is TriggerMode.SOURCE or awaited_conditions(phase.trigger_condition)
-    operator_sets = {
-        (each.settings.avs, each.settings.operator_set) for each in with_fallbacks(phase, phases)
-    }
-    return (
-        not (waits and phase._wait is None) and not PLANS[phase.phase_type].ticks and len(operator_sets) == 1
-    )
+    own, *fallbacks = map(_quorum_of, with_fallbacks(phase, phases))
+    delays_others = any(fallback.can_be_met_without(own) for fallback in fallbacks)
+    return not (waits and phase._wait is None) and not PLANS[phase.phase_type].ticks and not delays_others
+
+
+def _quorum_of(phase: Phase[Any]) -> QuorumTerms:
+    settings = phase.settings
+    return QuorumTerms(settings.avs, settings.operator_set, settings.threshold, settings.required_stake)

@@ -11,6 +11,7 @@ from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, Workfl
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.execution.recovery import LONGEST_WAIT_S
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.quorums import QuorumTerms
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     MAX_OWED_AGE_S,
@@ -31,7 +32,8 @@ def may_hold(
     # A policy's short limit on an upstream result's age protects consumers, and a hold would extend it.
     if event is not None and upstream_trust_of(event.topics) is not None and not owes_calls(definition):
         return False
-    if any(_needs_other_quorum(other, phase) for other in _list_stand_ins(definition, attempt.phase_index)):
+    stand_ins = _list_stand_ins(definition, attempt.phase_index)
+    if any(_quorum_of(other).can_be_met_without(_quorum_of(phase)) for other in stand_ins):
         return False  # The author has provided for this very outage.
     # Operators that miss the start of a wait's next attempt cannot end it before another whole window has passed.
     if owes_calls(definition) or wait_of(phase) is not None:
@@ -54,12 +56,9 @@ def _list_stand_ins(definition: WorkflowDefinition, index: PhaseIndex) -> Sequen
     return members
 
 
-def _needs_other_quorum(other: PhaseDefinition, phase: PhaseDefinition) -> bool:
-    """Return True if `other` can have a quorum while `phase` has none."""
-    return (
-        (other.options.avs, other.operator_set_id) != (phase.options.avs, phase.operator_set_id)
-        or other.consensus_threshold < phase.consensus_threshold
-        or other.required_stake < phase.required_stake
+def _quorum_of(phase: PhaseDefinition) -> QuorumTerms:
+    return QuorumTerms(
+        phase.options.avs, phase.operator_set_id, phase.consensus_threshold, phase.required_stake
     )
 
 
