@@ -30,9 +30,9 @@ from hourglass.errors import ChainError, DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.lapsing import (
     WindowTerms,
+    find_wait_lifetimes,
     list_awaited_thresholds,
     list_least_waits,
-    read_lifetimes,
 )
 from hourglass.workflow.conditions.stored_waits import (
     LAPSED_RESULTS,
@@ -101,7 +101,7 @@ class TimedWaits:
         condition = await self._load_condition(first, wait)
         if isinstance(condition, Rejection):
             return condition
-        window, logs = await self._prolong(stated, first, condition, confirmed)
+        window, logs = await self._prolong(wait, stated, first, condition, confirmed)
         held = await self._find_held(first, condition, window, logs, started, confirmed)
         has_lapsed = held is None and window.has_passed
         may_be_vetoed = held is not None and has_negated_event(condition, code.request.dependency_results)
@@ -165,11 +165,11 @@ class TimedWaits:
         return False
 
     async def _prolong(
-        self, stated: Window, first: Invocation, condition: Condition, confirmed: ReadBlock
+        self, wait: StoredWait, stated: Window, first: Invocation, condition: Condition, confirmed: ReadBlock
     ) -> tuple[Window, FoundEvents | None]:
         """Keep the window open for the parts that may not lapse yet. Also return the logs, if they were needed."""
         results, timeout_s = first.request.dependency_results, stated.end - stated.start.time
-        lifetimes = read_lifetimes(results)
+        lifetimes = find_wait_lifetimes(results, wait.precedes_effect)
         if not stated.has_passed or max(list_least_waits(condition, lifetimes), default=0) <= timeout_s:
             return stated, None
         logs = await self._search(first).find(condition, confirmed.block)
@@ -237,7 +237,7 @@ class TimedWaits:
         condition = await self._load_condition(first, wait)
         if isinstance(condition, Rejection):
             return condition
-        window, _ = await self._prolong(stated, first, condition, started)
+        window, _ = await self._prolong(wait, stated, first, condition, started)
         logs = await self._search(first).find(condition, window.last.block)
         history = WaitHistory(condition, results, logs, seen_at=None, opened_in=window.start.block)
         search = WindowSearch(self.chain, window, history)

@@ -218,28 +218,6 @@ def test_validate_warns_where_an_outage_can_skip_a_phase(rules, phases, remedy):
     assert [remedy in text for text in texts] == ([True] if remedy else [])
 
 
-@pytest.mark.parametrize(
-    ("condition", "warns"),
-    [
-        ("delivered(value)", True),
-        ("any_of(delivered(value), PAID)", True),
-        ("lambda ctx: delivered(value)", True),
-        ("lambda ctx: at_time(ctx.result(value))", False),
-        ("delivered(owed)", False),
-        ("delivered(expiring)", False),
-    ],
-)
-def test_validate_warns_if_the_late_delivery_of_a_value_skips_an_owed_call(condition, warns):
-    phases = f"""
-@flow.immediate(timeout='1m', deliver_to={"0x" + "d7" * 20!r})
-async def value(ctx: Context) -> int: ...
-@flow.when({condition}, timeout='1h', {DELIVERS}, calls_expire='never')
-async def pay(ctx: Context) -> Call: ...
-"""
-    flow = load("last = join([n])", helpers=CALLS + phases).flow
-    assert ("skipped_by_outage" in {finding.rule for finding in find_meaning_warnings(flow)}) is warns
-
-
 @pytest.mark.parametrize(("payload", "ran"), [(b"ab", "act"), (b"", "rest")])
 @on_virtual_time
 async def test_found_of_a_list_is_decided_without_a_deadline_and_can_have_an_alternative(payload, ran):

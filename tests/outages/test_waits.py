@@ -19,8 +19,10 @@ from hourglass import (
     delivered,
     not_,
 )
+from hourglass.reasons import Reason
+from hourglass.workflow.execution.state import ExecutionStatus
 from outages.actions import reboot_together, retry, stopped
-from outages.outcomes import ABANDONED, assert_served, describe, is_unhealthy
+from outages.outcomes import ABANDONED, assert_served, describe, is_unhealthy, read_status
 from outages.rig import COVER, FORWARDER, cover, play
 from outages.workflows import OWED, on_opened
 
@@ -275,5 +277,63 @@ def test_an_owed_call_follows_a_phase_that_needed_no_call_however_late_its_resul
         await world.stay_awake(MINUTE)
         await world.wait_for(lambda: world.service.calls, 20 * MINUTE)
         assert paid_and_rejected(world) == (1, 0), await describe(world)
+
+    play(build, script)
+
+
+@pytest.mark.parametrize("pause_s", [pytest.param(4 * MINUTE, marks=pytest.mark.soak), 12 * MINUTE])
+def test_an_owed_call_after_an_expiring_one_is_made_or_its_wait_fails(pause_s):
+    def build():
+        flow = on_opened("responder")
+
+        @flow.immediate(timeout="2m", deliver_to=FORWARDER, calls_expire="8m")
+        async def approve(ctx: Context) -> Call:
+            return cover.approve(1)
+
+        @flow.when(delivered(approve), timeout="1m", attempts=1, **OWED)
+        async def pay(ctx: Context) -> Call:
+            return cover.pay(1)
+
+        return flow
+
+    async def script(world):
+        with changed(world.service, is_paused=True):
+            world.service.emit(1)
+            await world.stay_awake(pause_s)
+        await world.stay_awake(6 * MINUTE)
+        if pause_s < 8 * MINUTE:
+            await assert_served(world, cover.approve(1), cover.pay(1))
+            return
+        assert world.executions[0].status is ExecutionStatus.FAILED, await describe(world)
+        assert (paid_and_rejected(world), await is_unhealthy(world)) == ((0, 0), True), await describe(world)
+
+    play(build, script)
+
+
+def test_a_call_that_an_optional_wait_has_cost_is_reported_although_a_later_phase_acts():
+    def build():
+        flow = on_opened("responder")
+
+        @flow.immediate(timeout="2m", deliver_to=FORWARDER, calls_expire="2m")
+        async def approve(ctx: Context) -> Call:
+            return cover.approve(1)
+
+        @flow.when(delivered(approve), timeout="1m", attempts=1, on_failure="continue", **OWED)
+        async def pay(ctx: Context) -> Call:
+            return cover.pay(1)
+
+        @flow.immediate(after=[pay], run_if_skipped=True, timeout="2m", **OWED)
+        async def close(ctx: Context) -> Call:
+            return cover.reject(1)
+
+        return flow
+
+    async def script(world):
+        with changed(world.service, is_paused=True):
+            world.service.emit(1)
+            await world.stay_awake(4 * MINUTE)
+        await world.stay_awake(8 * MINUTE)
+        assert paid_and_rejected(world) == (0, 1), await describe(world)
+        assert Reason.QUORUM_NOT_REACHED.code in (await read_status(world))[1], await describe(world)
 
     play(build, script)

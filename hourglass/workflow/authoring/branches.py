@@ -86,7 +86,7 @@ class BranchPhases(ConditionalPhases):
             threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
             timeout: The time limit of each attempt. Defaults to five minutes if earlier results decide the condition.
                 For a wait, it is the time after which an event or a view call counts as false. A time, a block and an
-                owed call's delivery never do.
+                owed call's delivery never do, nor does any delivery on which a call or another delivery depends.
             reads_at: A phase that the condition compares. `ctx.chain` then reads the block in which that phase started,
                 so both can complete in one block. `calls_expire` counts from that block, and is required. The branch
                 then defaults to three attempts of a minute.

@@ -18,12 +18,13 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import BranchWait, Phase
 from hourglass.workflow.authoring.decisions import build_bool_phase, returned_true
 from hourglass.workflow.authoring.earlier_events import awaited_events
+from hourglass.workflow.authoring.effects import find_dependent_effect, is_alternative
 from hourglass.workflow.authoring.function_values import DEFAULT_TIMEOUT_S
 from hourglass.workflow.authoring.phase_lists import Phases, stored_condition, with_fallbacks
-from hourglass.workflow.authoring.requirements import known_condition
+from hourglass.workflow.authoring.requirements import known_condition, refuting_results
 from hourglass.workflow.authoring.triggers import number_range
-from hourglass.workflow.conditions.forms import conjuncts, join_all
-from hourglass.workflow.conditions.lapsing import Lifetimes, can_lapse, list_least_waits
+from hourglass.workflow.conditions.forms import NEVER, conjuncts, join_all
+from hourglass.workflow.conditions.lapsing import Lifetimes, can_lapse, find_wait_lifetimes, list_least_waits
 from hourglass.workflow.conditions.stored_waits import EndedWait, StoredWait, WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
@@ -103,7 +104,11 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
     window_s = 0 if wait.form is WaitForm.OPEN_ENDED else branch.settings.timeout_s
     if MAX_TIMEOUT_S - CERTIFICATION_S < window_s <= MAX_TIMEOUT_S:
         window_s = MAX_TIMEOUT_S - CERTIFICATION_S  # No attempt can be longer, and each needs its margin.
-    marks = StoredWait(wait.form, _awaited_part(stored_condition(branch)), window_s).encode()
+    effect = find_dependent_effect([branch, phase], phases) if window_s else None
+    if effect is not None:
+        _check_alternative(branch, effect, phases)
+    awaited = _awaited_part(stored_condition(branch))
+    marks = StoredWait(wait.form, awaited, window_s, precedes_effect=effect is not None).encode()
     if wait.form is WaitForm.PLACEHOLDER:
         marks += SKIPPABLE_MARKER
     if branch is not phase and EARLIER_EVENTS_MARKER in branch.metadata:
@@ -118,6 +123,20 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
         trigger_condition=_encode_gates(branch),
         metadata=compiled.metadata + marks + NEEDS_NEWER_AGENT,
     )
+
+
+def _check_alternative(branch: Phase[Any], effect: Phase[Any], phases: Phases) -> None:
+    """Raise DefinitionError for an `otherwise` that could run only if a delivery lapsed before this effect."""
+    if branch.when is not None or not any(is_alternative(other, branch) for other in phases):
+        return
+    lifetimes = find_wait_lifetimes([(other.index, b"") for other in phases], precedes_effect=True)
+    must_come = not can_lapse(_awaited_part(known_condition(branch)), lifetimes)
+    if must_come and refuting_results(branch) == NEVER:
+        raise DefinitionError(
+            f"phase {branch.name!r} can have no `otherwise`: a late delivery must not decide whether {effect.name!r} "
+            "acts, so its `timeout` does not end the wait. To give up at some time, return a limit from a function, "
+            "as in `lambda ctx: all_of(delivered(pay), not_(at_time(ctx.deadline)))`."
+        )
 
 
 def _after_wait(compiled: PhaseDefinition, branch: Phase[Any], waiter: Phase[bool]) -> PhaseDefinition:

@@ -1,9 +1,12 @@
 """Decides which parts of a branch's wait may lapse, and so when its window ends. This module does no I/O.
 
-A part *lapses* if it counts as false because it has not come within the window. Times, blocks and the deliveries of
-owed calls must still come, and an expiring call can be delivered until it expires. To let such a part lapse would turn
-an outage into a decision, so the window stays open for it, however the condition is written. The compiler applies this
-rule only to choose a cheaper form. Operators apply it to the condition that they evaluate.
+A part *lapses* if it counts as false because it has not come within the window. To let a time, a block or a delivery
+lapse would turn an outage into a decision, so the window stays open for it, however the condition is written.
+
+If an effect depends on the wait, no delivery of any result lapses: only the author's `not_` ends the wait for it.
+Otherwise a lapse costs no call or delivery, and the window stays open only while a call is owed or has not expired.
+
+The compiler applies this rule to choose a cheaper form. Operators apply it to the condition that they evaluate.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,7 +30,7 @@ from hourglass.workflow.streams.actions import OWED, split_terms
 
 Results = Sequence[tuple[PhaseIndex, bytes | None]]
 Lifetimes = Mapping[PhaseIndex, int]
-"""The lifetime of the calls of each phase that states `calls_expire`, in seconds, or OWED."""
+"""The least time for which each phase's delivery is awaited, in seconds, or OWED for no limit."""
 
 
 def read_lifetimes(results: Results) -> Lifetimes:
@@ -37,6 +40,13 @@ def read_lifetimes(results: Results) -> Lifetimes:
         if (terms := split_terms(result or b"")[0]) is not None:
             lifetimes[index] = terms.lifetime_s
     return lifetimes
+
+
+def find_wait_lifetimes(results: Results, precedes_effect: bool) -> Lifetimes:
+    """Return the lifetimes that a wait applies. Before an effect, it treats every result as owed, whatever its kind."""
+    if precedes_effect:
+        return {index: OWED for index, result in results if result is not None}
+    return read_lifetimes(results)
 
 
 def least_wait_s(part: Condition, lifetimes: Lifetimes) -> float:

@@ -21,6 +21,8 @@ from hourglass.workflow.limits import SKIPPED_RESULT
 
 WAIT_MARKER, WAIT_HEADER = b"\xffwait=", struct.Struct(">BIH")
 """Starts a wait. Its form, its window and the length of its condition follow, and then the condition."""
+PRECEDES_EFFECT = 0x80
+"""A flag in the byte of the form."""
 AFTER_WAIT_MARKER, AFTER_WAIT_FIELDS = b"\xffafter_wait=", struct.Struct(">BH?")
 CACHE_SIZE = 1_024
 
@@ -49,12 +51,15 @@ class StoredWait:
     condition: Condition
     window_s: int = 0
     """The time from the start of the phase's first attempt in which the condition must hold."""
+    precedes_effect: bool = False
+    """True if the end of the window can decide whether a call or a delivery is made. See `lapsing.py`."""
 
     def encode(self) -> bytes:
         """Return the bytes for the phase's metadata. Raises TriggerError."""
         # An encoded condition is mostly padding, and can be twice as long as the metadata.
         packed = _ZEROS.sub(lambda zeros: bytes([0, len(zeros[0])]), encode(self.condition))
-        return WAIT_MARKER + WAIT_HEADER.pack(self.form, self.window_s, len(packed)) + packed
+        form = self.form | (PRECEDES_EFFECT if self.precedes_effect else 0)
+        return WAIT_MARKER + WAIT_HEADER.pack(form, self.window_s, len(packed)) + packed
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +135,9 @@ def _decode_wait(metadata: bytes, dependencies: tuple[PhaseIndex, ...]) -> Store
     try:
         form, window_s, length = WAIT_HEADER.unpack_from(fields)
         encoded = _COUNTED_ZEROS.sub(lambda count: bytes(count[1][0]), fields[WAIT_HEADER.size :][:length])
-        return StoredWait(WaitForm(form), decode(encoded, dependencies), window_s)
+        condition = decode(encoded, dependencies)
+        return StoredWait(
+            WaitForm(form & ~PRECEDES_EFFECT), condition, window_s, bool(form & PRECEDES_EFFECT)
+        )
     except (struct.error, ValueError, TriggerError):
         return None  # Anyone can register any metadata.

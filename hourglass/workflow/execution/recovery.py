@@ -10,6 +10,9 @@ from enum import Enum
 
 from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import is_marked, is_owed_phase, owes_calls, returns_calls
+from hourglass.workflow.conditions.stored_waits import wait_of
+from hourglass.workflow.conditions.trigger_conditions import is_dynamic
+from hourglass.workflow.conditions.trigger_rules import awaited_deliveries
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
@@ -177,18 +180,28 @@ def find_missed_phases(run: EventRun) -> list[PhaseIndex]:
     unserved = {
         index
         for index in missed
-        if is_owed_phase(phases[index])
-        and run.causes[index] is MissCause.OUTAGE
-        and phases[index].name not in run.acted_before
+        if run.causes[index] is MissCause.OUTAGE
+        and any(phases[cost].name not in run.acted_before for cost in _list_protected_effects(run, index))
     }
     # A phase that acted without the missed one did so by its author's failure policy, and that decision stands.
-    # It settles no owed call that nobody could work on, though.
+    # It settles no owed call that nobody could work on, though, and no effect that a late delivery has cost.
     return [
         index
         for index in missed
         if index in unserved
         or (effects & _following(run, index, skipped_only=True) and not acted & _following(run, index))
     ]
+
+
+def _list_protected_effects(run: EventRun, missed: PhaseIndex) -> set[PhaseIndex]:
+    """Return the effects that this phase's miss has cost, and that an outage must not decide."""
+    phase = run.definition.phases[missed]
+    if is_owed_phase(phase):
+        return {missed}
+    wait = wait_of(phase)
+    if wait is not None and (is_dynamic(wait.condition) or awaited_deliveries(wait.condition)):
+        return run.effects & _following(run, missed, skipped_only=True)
+    return set()
 
 
 def _following(run: EventRun, missed: PhaseIndex, skipped_only: bool = False) -> set[PhaseIndex]:

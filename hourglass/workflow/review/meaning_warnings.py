@@ -1,7 +1,6 @@
 """Warns where a workflow loads, but may not do what its author expects from the phases before it."""
 
 from collections.abc import Iterator
-from itertools import chain
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
@@ -13,13 +12,11 @@ from hourglass.workflow.authoring.phase_lists import resolve_phases, stored_cond
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.conditions.trigger_rules import awaited_deliveries
 from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.rules import LATEST_RULES, Rules
-from hourglass.workflow.streams.actions import OWED
 
 ADOPTION = f"Write `rules: {LATEST_RULES:d}` in hourglass.yaml"
 STATE_READS = ("read", "call", "balance", "nonce", "code", "storage", "simulate", "omit_failing")
@@ -41,7 +38,6 @@ def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
             ("always_has_result", _warn_of_needless_check(phase, workflow)),
             ("misses_early_event", _warn_of_early_event(phase, workflow)),
             ("skipped_by_outage", _warn_of_silent_skip(phase, workflow)),
-            ("skipped_by_outage", _warn_of_lapsing_delivery(phase, workflow)),
             ("wait_reads_state", _warn_of_state_read(phase, workflow)),
             ("single_attempt", _warn_of_single_attempt(phase, workflow)),
         ):
@@ -109,39 +105,6 @@ def _warn_of_silent_skip(phase: Phase[Any], workflow: Workflow) -> Iterator[str]
         yield (
             f"{risk}, and the delivery of {delivering.name!r} depends on it. Write it as a branch, with "
             f"`@workflow.when(…)`{rules}. For a watched value or approvals, remove `skip_if_unmet`."
-        )
-
-
-def _warn_of_lapsing_delivery(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
-    """Warn about a wait for a delivery without terms, whose delay skips an owed call."""
-    phases = workflow.phases
-    if phase._wait is None:
-        return
-    if phase.when is None or isinstance(phase.when, FixedCondition):
-        awaited = [
-            phases[each.phase_index]
-            for each in awaited_deliveries(phase._stated.written)
-            if each.phase_index < len(phases)
-        ]
-    else:
-        reach = Reach.of(phase.when)
-        awaited = [*chain(*reach.split_phases(phases[: phase.index]))] if reach.uses_name("delivered") else []
-    lapsing = (
-        each
-        for each in awaited
-        if (each.settings.consumer or each.settings.remote_consumers) and each.settings.calls_expire_s is None
-    )
-    owed = (
-        other
-        for other in phases
-        if other.settings.calls_expire_s == OWED
-        and (other is phase or phase in list_ancestors(other, phases))
-    )
-    if (late := next(lapsing, None)) is not None and (skipped := next(owed, None)) is not None:
-        yield (
-            f"If the result of {late.name!r} is delivered after the `timeout`, for example because the aggregators "
-            f"are down, the owed call of {skipped.name!r} is skipped. Let {late.name!r} return a call with "
-            '`calls_expire="never"`, or wait with `conditional`, which fails instead.'
         )
 
 

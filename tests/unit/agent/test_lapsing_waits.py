@@ -37,7 +37,9 @@ class Destination:
         return self.chain.logged_in[DELIVERED] <= self.chain.latest
 
 
-def judge(condition, chain, block, started=FIRST, result=CALLS_OF[OWED], form=None, marker=OWED_MARKER):
+def judge(
+    condition, chain, block, started=FIRST, result=CALLS_OF[OWED], form=None, marker=OWED_MARKER, wait=None
+):
     """Return whether the wait has held, or None while it is open. Without a form, a function builds the condition."""
 
     async def compute_condition(_code):
@@ -45,7 +47,7 @@ def judge(condition, chain, block, started=FIRST, result=CALLS_OF[OWED], form=No
 
     chain.latest, attempt = block, 1 if started == FIRST else 2
     stored = WAITER.metadata if form is None else StoredWait(form, condition, 12 * WINDOW).encode()
-    phase = replace(WAITER, dependencies=(1,), metadata=stored)
+    phase = replace(WAITER, dependencies=(1,), metadata=stored if wait is None else wait.encode())
     times = {"started_at": time_of(started), "as_of": time_of(block)}
     view = samples.view(phase.phase_type, attempt=attempt, started_block=started, block=block, **times)
     request = samples.request()
@@ -108,7 +110,9 @@ def test_every_spelling_waits_for_what_must_come_and_then_holds(kind, wrap, come
     ],
     ids=["owed", "not yet expired", "before its expiry", "expired", "no call"],
 )
-def test_a_delivery_lapses_only_when_its_call_has_expired(result, delivered_in, block, expected, form):
+def test_a_delivery_before_no_effect_lapses_only_when_its_call_has_expired(
+    result, delivered_in, block, expected, form
+):
     assert judge(DELIVERED, history(delivered_in), block, result=result, form=form) is expected
 
 

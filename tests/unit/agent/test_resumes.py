@@ -26,7 +26,7 @@ from support.chain.resumes import (
 )
 from support.chain.retries import CONSUMER, EMITTER, PAYOUT, RAINFALL, UNLISTED
 
-from hourglass import Call, Consumer, Context, Workflow, chain_event, delivered, found, not_
+from hourglass import Call, Consumer, Context, Workflow, all_of, at_time, chain_event, delivered, found, not_
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
@@ -198,10 +198,25 @@ async def test_only_the_owner_makes_an_expiring_call_on_the_end_of_a_wait_that_i
 
 
 async def test_the_lapse_of_a_wait_for_an_expired_call_is_not_kept_when_the_owner_reruns_that_call(office):
-    await office.publish(two_steps(EXPIRING))
+    flow = new_workflow()
+    pay = flow.immediate(name="pay", **EXPIRING)(calling("pay"))
+
+    def is_paid_in_time(ctx):
+        return all_of(delivered(pay), not_(at_time(ctx.deadline)))
+
+    flow.when(is_paid_in_time, after=[pay], name="close", **OWED)(calling("close"))
+    await office.publish(flow)
     ended = await office.insurer.start(event := await office.insurer.emit())
     assert not any((await office.run(ended, delivers=False))["close_wait"])
     await office.run(await office.insurer.retry(ended, event))
+    assert office.effects == {"pay": 1, "close": 1}
+
+
+async def test_a_wait_for_an_expired_call_fails_and_holds_when_the_owner_reruns_that_call(office):
+    await office.publish(two_steps(EXPIRING))
+    failed = await office.insurer.start(event := await office.insurer.emit())
+    assert list(await office.run(failed, delivers=False)) == ["pay"]
+    await office.run(await office.insurer.retry(failed, event))
     assert office.effects == {"pay": 1, "close": 1}
 
 
