@@ -205,7 +205,10 @@ class TimedWaits:
             logs = await self._search(first).find(condition, seen_at.block)
         history = WaitHistory(condition, first.request.dependency_results, logs, seen_at, window.start.block)
         search = WindowSearch(self.chain, window, history)
-        held = await search.find_first_moment(min(seen_at.block, now.block - RECENT_BLOCKS))
+        # A watcher's window can begin just before its last response serves the need. An operator that comes later
+        # must not find that need in the first block.
+        readable_from = max(now.block - RECENT_BLOCKS, window.start.block + 1)
+        held = window.clamp(await search.find_first_moment(min(seen_at.block, readable_from)))
         return started if held is None and is_late and await search.holds_late(started) else held
 
     async def _recall_wait(self, code: Invocation, ended: EndedWait) -> ConditionMet | Rejection:
@@ -244,12 +247,14 @@ class TimedWaits:
         oldest_time, oldest_block = ChainTime(started.time - ended.max_age_s), started.block - RECENT_BLOCKS
         oldest = await first_block_at_or_after(oldest_time, window.start, window.last, self.chain)
         if oldest is None or window.last.block < oldest_block or not is_prompt:
-            held = await search.find_first_moment(readable_from=window.last.block + 1)
+            moment = await search.find_first_moment(readable_from=window.last.block + 1)
         else:
             # The block before the oldest tells a condition that has just come to hold from one that has held for long.
             since = BlockNumber(max(window.start.block, oldest.block - 1, oldest_block - 1))
-            held = await search.find_first_moment(since, {since, *await search.find_call_changes(since)})
-        event = earliest_log(search.history.awaited_logs)
+            moment = await search.find_first_moment(since, {since, *await search.find_call_changes(since)})
+            if moment is not None and moment.block >= since and search.history.logs:
+                await search.make_calls(moment.block)  # They can rule out an event's `all_of`.
+        held, event = window.clamp(moment), earliest_log(search.history.find_awaited_logs(moment))
         if event is not None and held is not None:
             before = await fetch_block(BlockNumber(max(0, event.block - 1)), self.chain)
             event = None if event.block > held.block or search.history.outcome_at(before) else event

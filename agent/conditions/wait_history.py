@@ -4,8 +4,8 @@ Logs and headers date events, times and deliveries on the source chain. A view c
 was made. A condition has held only at a moment at which it is true whatever its unknown parts were.
 """
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 
 from agent.conditions.event_search import FoundEvents
 from agent.reading.read_point import ReadBlock
@@ -95,22 +95,29 @@ class WaitHistory:
         """The times for which the condition waits."""
         return {leaf.timestamp for leaf in leaves_of(self.condition) if isinstance(leaf, TimeThreshold)}
 
-    @property
-    def awaited_logs(self) -> FoundEvents:
-        """The logs of the events that can make the condition true, unlike one under `not_`."""
-        events = (part for part in self._wanted_parts if isinstance(part, ChainEvent))
+    def find_awaited_logs(self, held: ReadBlock | None) -> FoundEvents:
+        """Return the logs of the events that can have made the condition true at this moment, if that is known.
+
+        An event under `not_` cannot, and neither can one whose `all_of` was false then.
+        """
+
+        def decide(part: Condition) -> bool | None:
+            return self._decide(part) if held is None else replace(self, condition=part).outcome_at(held)
+
+        parts = _list_parts(self.condition, decide, negated=False)
+        events = (part for part in parts if isinstance(part, ChainEvent))
         return {event: self.logs[event] for event in events if event in self.logs}
 
     @property
     def first_answer_block(self) -> int | None:
         """The block of the first event or delivery that can make the condition true."""
-        logged = (part for part in self._wanted_parts if isinstance(part, ChainEvent | ResultDelivered))
+        parts = _list_parts(self.condition, self._decide, negated=False)
+        logged = (part for part in parts if isinstance(part, ChainEvent | ResultDelivered))
         blocks = (find_block_of(part, self.logs) for part in logged)
         return min((number for number in blocks if number is not None), default=None)
 
-    @property
-    def _wanted_parts(self) -> Iterator[Condition]:
-        return _list_parts(self.condition, self.results, negated=False)
+    def _decide(self, part: Condition) -> bool | None:
+        return evaluate_from_results(part, self.results)
 
 
 def find_block_of(leaf: Condition, logs: FoundEvents) -> int | None:
@@ -135,18 +142,21 @@ def has_undated_part(condition: Condition) -> bool:
 
 def has_negated_event(condition: Condition, results: Results) -> bool:
     """Return True if an event that a search has missed could make the condition false."""
-    return any(isinstance(part, ChainEvent) for part in _list_parts(condition, results, negated=True))
+    parts = _list_parts(condition, lambda part: evaluate_from_results(part, results), negated=True)
+    return any(isinstance(part, ChainEvent) for part in parts)
 
 
-def _list_parts(condition: Condition, results: Results, negated: bool) -> Iterator[Condition]:
-    """Yield the leaves whose coming can make the condition true, or with `negated` false, given these results."""
-    if evaluate_from_results(condition, results) is negated:
+def _list_parts(
+    condition: Condition, decide: Callable[[Condition], bool | None], negated: bool
+) -> Iterator[Condition]:
+    """Yield the leaves whose coming can make the condition true, or with `negated` false, given what is decided."""
+    if decide(condition) is negated:
         return
     match condition:
         case Not(part):
-            yield from _list_parts(part, results, not negated)
+            yield from _list_parts(part, decide, not negated)
         case AllOf(parts) | AnyOf(parts):
             for part in parts:
-                yield from _list_parts(part, results, negated)
+                yield from _list_parts(part, decide, negated)
         case _ if not negated:
             yield condition

@@ -33,6 +33,10 @@ class Window:
             return cls(start, end, confirmed, has_passed=False)
         return cls(start, end, ReadBlock(BlockNumber(after.block - 1), end), has_passed=True)
 
+    def clamp(self, moment: ReadBlock | None) -> ReadBlock | None:
+        """Return the moment, or the window's start in place of an earlier one."""
+        return self.start if moment is not None and moment.block < self.start.block else moment
+
 
 @dataclass(slots=True)
 class WindowSearch:
@@ -46,21 +50,20 @@ class WindowSearch:
         """Return the first moment at which the condition is known to have held. A negated part may have ended that.
 
         View calls are made from block `readable_from` on: on both sides of each change of a dated part, at the window's
-        ends, and at the `others`. The window's start stands for any earlier moment.
+        ends, and at the `others`. The moment can precede the window.
         """
-        start = self.window.start
-        readable_from = max(readable_from, start.block)
+        readable_from = max(readable_from, self.window.start.block)
         for moment in await self._list_moments(readable_from, others):
             if moment.block >= readable_from and self.history.outcome_at(moment) is None:
-                await self._make_calls(moment.block)
+                await self.make_calls(moment.block)
             if self.history.outcome_at(moment):
-                return start if moment.block < start.block else moment
+                return moment
         return None
 
     async def holds_late(self, late: ReadBlock) -> bool:
         """Return True if the condition holds at a block after the window, with no help from a later time or event."""
         if self.history.outcome_at(self.window.last, late) is None:
-            await self._make_calls(late.block)
+            await self.make_calls(late.block)
         return self.history.outcome_at(self.window.last, late) is True
 
     async def find_call_changes(self, first: BlockNumber) -> set[int]:
@@ -94,7 +97,8 @@ class WindowSearch:
                 moments.add(await fetch_block(BlockNumber(number), self.chain))
         return sorted(moments, key=lambda moment: (moment.block, moment.time))
 
-    async def _make_calls(self, number: BlockNumber) -> None:
+    async def make_calls(self, number: BlockNumber) -> None:
+        """Add the outcomes of the view calls at this block to the history."""
         history = self.history
         if number in history.returned:
             return

@@ -6,7 +6,8 @@ import pytest
 from meaning.comparison import following
 from simulation.keeper_network import CONSUMER, POOL, QUORUM, now, simulate
 
-from hourglass import Context, Workflow, at_time, chain_event, delivered
+from hourglass import Context, Workflow, at_time, call_returns_true, chain_event, delivered
+from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
 from hourglass.workflow.limits import SKIPPED_RESULT
 from hourglass.workflow.rules import Rules
@@ -150,3 +151,39 @@ def test_a_branch_that_waits_for_a_delivery_needs_no_further_phase(is_delivered,
 
     run = simulate(workflow, 260, script, **LAUNCH)
     assert (run.statuses[0], results(run)) == ("COMPLETED", {"pause": True, **expected})
+
+
+@pytest.mark.parametrize("moment", ["before the wait", "after the wait"])
+def test_a_watcher_acts_once_although_its_next_window_began_before_its_response_was_delivered(moment):
+    workflow = Workflow("keeper", **QUORUM)
+    workflow.every("12s")
+
+    @workflow.when(call_returns_true(POOL, "isDue()(bool)"), timeout="1h", deliver_to=CONSUMER)
+    async def act(ctx: Context) -> int:
+        return 7
+
+    async def script(run):
+        ledger = run.network.ledger
+
+        def pool_at(number):
+            (block,) = ledger.stored_blocks(number, number)
+            return {"isDue()(bool)": not block.state.processed_results}
+
+        def has_result(number, index):
+            return len(run.executions) > number and run.executions[number].phase(index).completed
+
+        def accept_late(*_):
+            if len(run.executions) < 2 or (moment == "after the wait" and not has_result(1, 0)):
+                raise ConsumerReverted(b"")
+
+        ledger.contracts = build_mock_contracts({POOL: pool_at})
+        ledger.code[CONSUMER] = MemoryConsumer(judge=accept_late)
+        awaited, down_s = ((0, act.index), 60) if moment == "before the wait" else ((1, 0), 305)
+        while not has_result(*awaited):
+            await asyncio.sleep(0.1)
+        await lose_the_quorum(run, now(), now() + down_s)
+        await asyncio.sleep(120)
+
+    run = simulate(workflow, 0, script, confirmations=2)
+    assert len(run.executions) > 1
+    assert len(run.network.ledger.latest_block.state.processed_results[CONSUMER]) == 1

@@ -2,7 +2,7 @@
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.conditions.forms import NEVER, join_all, join_any, opposite
-from hourglass.workflow.conditions.stored_waits import wait_of
+from hourglass.workflow.conditions.stored_waits import ended_wait_of, wait_of
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
@@ -59,9 +59,10 @@ def awaited_conditions(condition: bytes) -> list[Condition]:
 
 
 def waits_for_condition(phase: PhaseDefinition) -> bool:
-    """Return True if the phase can be certified long after its start, on a state that it has only then seen."""
+    """Return True if the phase can be certified on another state than that of its start, because of a wait."""
     return (
         phase.options.trigger_mode is TriggerMode.SOURCE
         or wait_of(phase) is not None
+        or ended_wait_of(phase) is not None
         or bool(awaited_conditions(phase.trigger_condition))
     )

@@ -201,6 +201,9 @@ def test_an_attempt_soon_after_the_window_makes_its_view_calls_at_the_windows_en
         (any_of(EVENT, CALL), {"logged_in": 290, "approved_in": 295}, 2, (290, None)),
         (all_of(EVENT, CALL), {"logged_in": 295, "approved_in": 110}, 1, (295, 295)),
         (all_of(CALL, not_(EVENT)), {"logged_in": 295, "approved_in": 290}, 2, (None, None)),
+        (any_of(all_of(EVENT, not_(at_block(200))), at_block(295)), {"logged_in": 250}, 1, (None, 295)),
+        (any_of(all_of(EVENT, not_(at_block(200))), at_block(295)), {"logged_in": 199}, 2, (199, None)),
+        (any_of(all_of(EVENT, CALL), at_block(295)), {"logged_in": 250}, 1, (None, 295)),
     ],
 )
 def test_the_branch_gets_the_event_and_a_recent_block_that_ended_its_wait(condition, facts, attempt, seen):

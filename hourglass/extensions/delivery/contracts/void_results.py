@@ -16,6 +16,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.stored_waits import ended_wait_of
 from hourglass.workflow.conditions.waiting import waits_for_condition
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted
@@ -38,6 +39,11 @@ class PastDelivery(NamedTuple):
     block: BlockNumber
     execution: ExecutionId
     phase: PhaseIndex
+
+
+class _Completion(NamedTuple):
+    block: BlockNumber
+    result: bytes
 
 
 def is_response(definition: WorkflowDefinition, result: bytes) -> bool:
@@ -65,9 +71,7 @@ class Response:
         others = [each for each in deliveries if each.execution != execution_id and each.phase == index]
         if not others or not is_response(self.workflow.definition, self.arguments.result):
             return None
-        first_unseen = (await self._read_phase(execution_id, index)).started_block
-        if waits_for_condition(self.workflow.definition.phases[index]):
-            first_unseen = BlockNumber(max(first_unseen, self.completed - CERTIFICATION_BLOCKS))
+        first_unseen = await self._find_first_unseen()
         candidates = [each for each in others if each.block >= first_unseen]
         earlier = [each for each in others if each.block < first_unseen]
         if earlier and await self._was_missed_by_alarm(earlier[-1].block):
@@ -76,6 +80,18 @@ class Response:
             if await self._serves_same_need(each):
                 return each
         return None
+
+    async def _find_first_unseen(self) -> int:
+        """Return the first block whose deliveries may have come after the operators had found the need."""
+        execution_id, index = self.arguments.execution_id, self.arguments.phase_index
+        phase, completed = self.workflow.definition.phases[index], self.completed
+        started = (await self._read_phase(execution_id, index)).started_block
+        if (ended := ended_wait_of(phase)) is not None:
+            # The branch does not check its condition again, however long after the wait it runs.
+            began = (await self._read_phase(execution_id, ended.phase_index)).started_block
+            end = await self._find_completion(execution_id, ended.phase_index, began, started)
+            started, completed = began, started if end is None else end.block
+        return max(started, completed - CERTIFICATION_BLOCKS) if waits_for_condition(phase) else started
 
     async def _was_missed_by_alarm(self, number: BlockNumber) -> bool:
         """Return True if the execution has an alarm whose tick read the state before this block."""
@@ -122,11 +138,17 @@ class Response:
     async def _find_result(
         self, execution_id: ExecutionId, index: int, first: BlockNumber, last: BlockNumber
     ) -> bytes | None:
+        completion = await self._find_completion(execution_id, index, first, last)
+        return None if completion is None else completion.result
+
+    async def _find_completion(
+        self, execution_id: ExecutionId, index: int, first: BlockNumber, last: BlockNumber
+    ) -> _Completion | None:
         read = partial(self.chain.execution_events, execution_id)
         async for _, events in search_in_ranges(read, first, last, newest_first=True):
-            for event in (logged.event for logged in events):
-                if isinstance(event, PhaseCompleted) and event.phase_index == index:
-                    return event.result
+            for logged in events:
+                if isinstance(event := logged.event, PhaseCompleted) and event.phase_index == index:
+                    return _Completion(logged.block, event.result)
         return None
 
     async def _read_phase(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseView:
