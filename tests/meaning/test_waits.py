@@ -17,6 +17,7 @@ from hourglass.errors import DefinitionError
 from hourglass.extensions.costs.executions import find_actions, idle_duration_s
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import memory_network
+from hourglass.workflow.authoring.call_expiry import default_result_age_s
 from hourglass.workflow.conditions.stored_waits import (
     WaitForm,
     decode_whole_condition,
@@ -27,6 +28,7 @@ from hourglass.workflow.conditions.trigger_conditions import Comparison, ResultC
 from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
 from hourglass.workflow.rules import Rules
+from hourglass.workflow.streams.actions import MAX_LIFETIME_S
 
 CALLS = f"""
 @flow.immediate(timeout='1m', deliver_to={FORWARDER!r}, calls_expire='never')
@@ -168,6 +170,18 @@ def test_a_fallback_replaces_the_handler_of_a_branch_that_waits(condition, opera
     )
     assert (phases["act"].fallback, phases["spare"].dependencies) == (5, (1, 3))
     assert (wait_of(phases["act"]), phases["act_wait"].fallback) == (None, None)
+
+
+def test_the_alternative_of_a_wait_can_have_a_fallback():
+    phases = compile_phases(
+        "act = when(PAID, timeout=60); rest = otherwise(act, on_failure='spare'); spare = immediate(timeout=60)"
+    )
+    assert phases["spare"].dependencies == phases["rest"].dependencies == (3,)
+
+
+def test_a_timed_call_after_a_wait_is_not_taken_for_a_decision_of_its_own_start():
+    branch = compile_phases("act = when(PAID, timeout='1h')")["act"]
+    assert default_result_age_s(branch, None, {b""}) > MAX_LIFETIME_S
 
 
 def test_an_attempt_outlasts_the_expiring_call_that_it_awaits():

@@ -20,7 +20,7 @@ from hourglass.workflow.authoring.decisions import build_bool_phase, returned_tr
 from hourglass.workflow.authoring.earlier_events import awaited_events
 from hourglass.workflow.authoring.effects import find_dependent_effect, is_alternative
 from hourglass.workflow.authoring.function_values import DEFAULT_TIMEOUT_S
-from hourglass.workflow.authoring.phase_lists import Phases, stored_condition, with_fallbacks
+from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition, with_fallbacks
 from hourglass.workflow.authoring.requirements import known_condition, refuting_results
 from hourglass.workflow.authoring.triggers import number_range
 from hourglass.workflow.conditions.forms import NEVER, conjuncts, join_all
@@ -93,9 +93,14 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
             f"phase {phase.name!r}: a branch that waits cannot be the fallback of {primary.name!r}: write it with "
             "`conditional`."
         )
-    if primary._wait is not None and (index := primary._wait.waiter) is not None:
-        # The state machine requires a fallback to have the dependencies of its phase.
-        compiled = replace(compiled, dependencies=tuple(dict.fromkeys((*compiled.dependencies, index))))
+    # The state machine requires a fallback to have the dependencies of its phase, even those that the compiler adds.
+    waiters = [
+        each.index for each in resolve_phases(primary.settings.after, phases) if each._awaits is not None
+    ]
+    if primary._wait is not None and primary._wait.waiter is not None:
+        waiters.append(primary._wait.waiter)
+    added = (index for index in waiters if index not in compiled.dependencies)
+    compiled = replace(compiled, dependencies=(*compiled.dependencies, *added))
     branch = find_waiting_branch(phase, phases)
     if (wait := branch._wait) is None:
         return compiled
