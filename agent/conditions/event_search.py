@@ -275,11 +275,11 @@ class EventSearch:
             return None
         plan = code.snapshot.plan
         kept = None if plan is None else plan.kept_at(producer_index)
-        # A kept wait is recalled in its own execution, which may have delivered the calls themselves.
-        if plan is not None and kept is not None and kept.has_calls and kept.key[0] != slot.execution_id:
-            # The empty result says nothing about the calls. A retry passes its checks only once they are delivered.
-            return view.started_block if kept in plan.list_awaited_calls(slot.chain_id) else None
-        topics = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")
+        execution_id = slot.execution_id
+        if kept is not None and kept.has_calls:
+            # A retry's empty result says nothing about the calls, or about when they were delivered.
+            (execution_id, producer_index), since = kept.key, kept.execution.phases[kept.index].started_block
+        topics = awaited.event.topics[0], execution_id, producer_index.to_bytes(WORD_BYTES, "big")
         log = await self._find_first_matching_log((slot, since, self.deliveries, topics, None), last)
         return None if log is None else log.block
 

@@ -337,3 +337,45 @@ def test_a_call_that_an_optional_wait_has_cost_is_reported_although_a_later_phas
         assert Reason.QUORUM_NOT_REACHED.code in (await read_status(world))[1], await describe(world)
 
     play(build, script)
+
+
+def test_a_delivery_within_its_time_limit_counts_in_an_execution_that_is_resumed_after_that_limit():
+    broken = {"check"}
+
+    def build():
+        flow = on_opened("two-steps")
+
+        @flow.immediate(timeout="2m", **OWED)
+        async def approve(ctx: Context) -> Call:
+            return cover.approve(1)
+
+        @flow.immediate(after=[approve], timeout="2m", attempts=1)
+        async def check(ctx: Context) -> bool:
+            if broken:
+                raise RuntimeError("a passing fault")
+            return True
+
+        def delivered_in_time(ctx: Context):
+            return all_of(delivered(approve), not_(at_time(ctx.event.time + 3 * MINUTE)))
+
+        @flow.when(delivered_in_time, after=[approve, check], timeout="1m", **OWED)
+        async def pay(ctx: Context) -> Call:
+            return cover.pay(1)
+
+        @flow.otherwise(pay, **OWED)
+        async def reject(ctx: Context) -> Call:
+            return cover.reject(1)
+
+        return flow
+
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(2 * MINUTE)
+        assert world.service.count(cover.approve(1)) == 1
+        assert await world.wait_for(lambda: world.executions[0].status is ExecutionStatus.FAILED, 5 * MINUTE)
+        broken.clear()
+        world.awake_until = now() + 20 * MINUTE
+        await world.wait_for(lambda: any(paid_and_rejected(world)), 20 * MINUTE)
+        assert (len(world.executions), paid_and_rejected(world)) == (2, (1, 0)), await describe(world)
+
+    play(build, script)
