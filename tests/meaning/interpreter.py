@@ -69,6 +69,11 @@ class Interpreter:
         before = set(self.in_order(self.waits_for(name)))
         for other, step in self.steps.items():
             before |= {step.on_failure} & self.steps.keys() if other in before else set()
+        arms = set()
+        for step in reversed(self.steps.values()):
+            arms |= {step.previous} if step.previous and step.name in (name, *before, *arms) else set()
+        # The wait of a branch precedes its `otherwise`, but has taken no event if the branch cannot have run.
+        before |= {arm for arm in arms if self.steps[name].condition and not self.excludes(arm, name)}
         own, *others = (
             {
                 leaf

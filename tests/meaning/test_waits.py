@@ -26,6 +26,7 @@ from hourglass.workflow.conditions.stored_waits import (
 )
 from hourglass.workflow.conditions.trigger_conditions import Comparison, ResultCompare
 from hourglass.workflow.conditions.waiting import awaited_conditions
+from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.review.meaning_warnings import find_meaning_warnings
 from hourglass.workflow.rules import Rules
 from hourglass.workflow.streams.actions import MAX_LIFETIME_S
@@ -179,6 +180,27 @@ def test_the_alternative_of_a_wait_can_have_a_fallback():
     assert phases["spare"].dependencies == phases["rest"].dependencies == (3,)
 
 
+@pytest.mark.parametrize(
+    ("phases", "sees_earlier"),
+    [
+        ("last = when(PAID, after=[rest], timeout=60)", True),
+        ("last = when(PAID, after=[rest], run_if_skipped=True, timeout=60)", False),
+        ("last = conditional(when=PAID, after=[rest], run_if_skipped=True, timeout=60)", False),
+        ("last = when(any_of(rest > 0, PAID), timeout=60)", False),
+        (
+            (
+                "step = immediate(after=[rest], run_if_skipped=True, timeout=60); "
+                "last = when(PAID, after=[step], timeout=60)"
+            ),
+            False,
+        ),
+    ],
+)
+def test_the_event_that_has_ended_a_wait_ends_none_after_its_alternative(phases, sees_earlier):
+    last = compile_phases(f"act = when(PAID, timeout=60); rest = otherwise(act); {phases}")["last"]
+    assert (EARLIER_EVENTS_MARKER in last.metadata) is sees_earlier
+
+
 def test_a_timed_call_after_a_wait_is_not_taken_for_a_decision_of_its_own_start():
     branch = compile_phases("act = when(PAID, timeout='1h')")["act"]
     assert default_result_age_s(branch, None, {b""}) > MAX_LIFETIME_S
@@ -199,6 +221,10 @@ def test_an_attempt_outlasts_the_expiring_call_that_it_awaits():
         ),
         ("a_wait = immediate(timeout=60); a = when(PAID, timeout=60)", "its wait runs as a phase named"),
         ("a = immediate(timeout=60, on_failure='b'); b = when(PAID, timeout=60)", "with `conditional`"),
+        (
+            "a = when(PAID, timeout=60, on_failure='b'); b = conditional(when=price_above(0), timeout=60)",
+            "no value to compare",
+        ),
     ],
 )
 def test_a_wait_that_could_not_end_as_written_is_refused(phases, remedy):

@@ -238,7 +238,7 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
             f"phase {phase.name!r}: `not_` of an event or a delivery holds at once, so the branch would not wait for "
             "it. Join it with `at_time` in `all_of`. A call that is owed can still act after that time."
         )
-    if by_operators and needs_offchain_data(condition) and phase.watch is None and not compiled.dependencies:
+    if by_operators and needs_offchain_data(condition) and phase.watch is None and not phase.settings.after:
         raise DefinitionError(
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
             "in `after` whose result is the value."

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_fallbacks
 from hourglass.workflow.authoring.reachable_code import Reach
+from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.trigger_conditions import ANY_TOPIC, Condition, TriggerError
 from hourglass.workflow.conditions.trigger_rules import chain_events
@@ -38,11 +39,21 @@ def with_earlier_events(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
 
 def find_rival_wait(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
     """Return a phase before this one, or a fallback of such a phase, that may wait for the same log."""
-    own = awaited_events(phase)
-    earlier = (member for other in list_ancestors(phase, phases) for member in with_fallbacks(other, phases))
-    for other in earlier:
-        if any(event.overlaps(rival) for rival in awaited_events(other) for event in own):
-            return other
+    own, ancestors = awaited_events(phase), list_ancestors(phase, phases)
+
+    def shares_log(other: Phase[Any]) -> bool:
+        return any(event.overlaps(rival) for rival in awaited_events(other) for event in own)
+
+    earlier = (member for other in ancestors for member in with_fallbacks(other, phases))
+    if (rival := next(filter(shares_log, earlier), None)) is not None:
+        return rival
+    # What follows an `otherwise` comes after the branch's wait, though not after the branch. If only that wait's lapse
+    # leads to this phase, no event has ended it.
+    waiting = (phases[other.index + 1] for other in ancestors if other._awaits is not None)
+    for branch in filter(shares_log, waiting):
+        outcomes = Requirements(phases if phase in phases else [*phases, phase]).outcomes
+        if not outcomes.exclude_each_other(branch.index, phase.index):
+            return branch
     return None
 
 
