@@ -88,6 +88,7 @@ class RecountWork(VaultWork[CountedStream]):
 
     def __post_init__(self) -> None:
         self.recorder.opened.connect(self._add_record)
+        self.watch.vault_found.connect(self._wake_free_streams)
         for record in self.recorder.records.streams.values():
             self._add_record(record)
 
@@ -166,6 +167,12 @@ class RecountWork(VaultWork[CountedStream]):
     def _add_record(self, record: StreamRecord) -> None:
         self.streams[stream_id_of(record)] = CountedStream(record)
         self.wakeup.set()
+
+    def _wake_free_streams(self) -> None:
+        """Ask a new vault about the streams that seem free. Their next poll can come after the time for recounts."""
+        for item in self.streams.values():
+            if item.vault is None:
+                self.wake(item)
 
     def _add_result(self, record: StreamRecord, result: bytes) -> None:
         with suppress(ValueError):

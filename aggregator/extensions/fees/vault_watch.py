@@ -72,6 +72,7 @@ class VaultWatch(VaultWork[VaultItem]):
     name: str = "vaults"
     attendance: Attendance
     vaults: dict[Address, Vault] = field(default_factory=dict)
+    vault_found: Signal[[]] = field(default_factory=Signal)
     pool_found: Signal[[Vault, PoolTable]] = field(default_factory=Signal)
     refund_found: Signal[[Vault, ExecutionId]] = field(default_factory=Signal)
     report_found: Signal[[Vault, AbsenceReport, BlockNumber]] = field(default_factory=Signal)
@@ -172,6 +173,7 @@ class VaultWatch(VaultWork[VaultItem]):
                 records.set_origin((records.origin or bytes(WORD_BYTES)) if origin is None else origin.hash)
             # A reorg can move the vault's first events to earlier blocks.
             self.vaults[address] = Vault(reader, _reread_from(block, last), await reader.terms())
+            self.vault_found.emit()
         self.searched_to = last
 
     async def _read_history(self, vault: Vault, last: BlockNumber) -> None:

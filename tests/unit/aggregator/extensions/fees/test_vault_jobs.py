@@ -128,6 +128,26 @@ async def test_a_cancelled_stream_is_recounted_and_refunded_once_and_then_forgot
             assert not node.jobs.recounts.recorder.records.streams
 
 
+@pytest.mark.parametrize(("end", "charged"), [("cancellation", 1), ("result without a tick", 0)])
+@on_virtual_time
+async def test_a_stream_that_ends_before_its_vault_is_found_is_recounted_within_the_shortest_window(
+    end: str, charged: int
+) -> None:
+    async with network(terms=None) as scene:
+        wait_for_search, scene.wait_for_jobs = scene.wait_for_jobs, lambda _: asyncio.sleep(1)
+        await scene.install(replace(TERMS, window_s=60))
+        stream = await scene.start(STREAM)
+        if end == "cancellation":
+            await scene.tick(stream, counted(1))
+            await scene.cancel(stream)
+        else:
+            scene.nodes[0].sessions[stream.slot.execution_id] = PhaseSession(stream)
+            await scene.submit(stream, encode_stream_result(Latest(1, 0)))
+        assert not any(node.jobs.watch.vaults for node in scene.nodes)
+        await wait_for_search(scene)
+        assert (await scene.charged_ticks(stream), scene.sent) == (charged, ["Recount"])
+
+
 @on_virtual_time
 async def test_an_attempt_that_timed_out_is_recounted_while_the_next_one_runs() -> None:
     retried = WorkflowDefinition("retried", (replace(WATCH, options=replace(WATCH.options, max_attempts=2)),))
