@@ -19,6 +19,8 @@ from simulation.seeds import last_good_first
 from agent import duty, handlers
 from agent.rules import checks
 from agent.rules.proposal_conflicts import SignedProposal
+from hourglass.devtools.simulator import simulate
+from hourglass.devtools.simulator.adversary import ticks
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, run_tick_races
@@ -76,16 +78,32 @@ def test_the_oracle_catches_a_stop_without_an_honest_vote(monkeypatch: pytest.Mo
     assert any("without an honest vote" in text for text in violations)
 
 
+def always_claim(monkeypatch: pytest.MonkeyPatch, claim: str) -> None:
+    """Make the adversary answer every observation at once with a short proposal of this kind, sent to all agents.
+
+    Left to chance, a given claim reaches an agent that could sign it in only a few of many seeds.
+    """
+    draw, (plain_stream, _) = ticks.Strategy.draw, simulate.racing_stream_workflows()
+    monkeypatch.setattr(ticks, "SHORT_CLAIMS", (claim,))
+    monkeypatch.setattr(ticks, "SHORT_PROBABILITY", 1)
+    monkeypatch.setattr(ticks, "MUTATE_PROBABILITY", 0)
+    monkeypatch.setattr(
+        ticks.Strategy, "draw", lambda random: draw(random)._replace(proposal_delay=0.0, reach=1.0)
+    )
+    # A keyed stream has no short proposals.
+    monkeypatch.setattr(simulate, "racing_stream_workflows", lambda: (plain_stream,))
+
+
 @pytest.mark.parametrize(
-    ("ignored", "symptom"),
+    ("claim", "ignored", "symptom"),
     [
-        (slice(13, None), "outside the range of honest observations"),
-        pytest.param(slice(9, 13), "its count follows neither", marks=pytest.mark.soak),
+        ("extreme", slice(13, None), "outside the range of honest observations"),
+        pytest.param("miscounted", slice(9, 13), "its count follows neither", marks=pytest.mark.soak),
     ],
     ids=["value", "count"],
 )
 def test_the_oracle_catches_agents_that_trust_a_part_of_a_short_proposal(
-    monkeypatch: pytest.MonkeyPatch, ignored: slice, symptom: str
+    monkeypatch: pytest.MonkeyPatch, claim: str, ignored: slice, symptom: str
 ) -> None:
     check = duty.check_own_observation
 
@@ -95,9 +113,19 @@ def test_the_oracle_catches_agents_that_trust_a_part_of_a_short_proposal(
         return check(short, phase, bytes(adopted), count)
 
     monkeypatch.setattr(duty, "check_own_observation", trusting)
+    always_claim(monkeypatch, claim)
     faults = frozenset({FaultKind.AGGREGATOR_LIES})
     violations = (text for seed in range(10) for text in race(seed, faults).violations)
     assert any(symptom in text for text in violations)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("claim", ticks.SHORT_CLAIMS)
+def test_sound_agents_withstand_a_short_proposal_in_every_tick(
+    monkeypatch: pytest.MonkeyPatch, claim: str
+) -> None:
+    always_claim(monkeypatch, claim)
+    assert race(0, frozenset({FaultKind.AGGREGATOR_LIES})).violations == ()
 
 
 def test_the_oracle_catches_proof_against_an_honest_aggregator(monkeypatch: pytest.MonkeyPatch) -> None:

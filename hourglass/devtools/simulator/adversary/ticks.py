@@ -34,6 +34,8 @@ KEEP_STRATEGY_PROBABILITY = 0.6
 """The probability that a tick has the previous tick's strategy. Some attacks work only if they are sustained."""
 MUTATE_PROBABILITY = 0.2
 SHORT_PROBABILITY = 0.4
+SHORT_CLAIMS = ("true", "false", "extreme", "miscounted", "stale")
+"""The kinds of observation that a short proposal attributes to all operators."""
 REFUSAL_REASONS = (Reason.STILL_WORKING, Reason.ENDPOINT_LAGS, Reason.HANDLER_TIMED_OUT)
 EXTREME_WORDS = (bytes(WORD_BYTES), b"\x7f" * WORD_BYTES, b"\x80" * WORD_BYTES)
 
@@ -166,9 +168,15 @@ class TickAdversary:
         stale = coalition.observations[slot.at_tick(Tick(slot.tick - 1))].get(prompt.operator, prompt)
         false = self._falsify(prompt, prompt.operator).observation.value
         extreme = true[:-WORD_BYTES] + self.random.choice(EXTREME_WORDS)
-        values = true, false, extreme, with_count(phase, true, count), stale.observation.value
+        values = {
+            "true": true,
+            "false": false,
+            "extreme": extreme,
+            "miscounted": with_count(phase, true, count),
+            "stale": stale.observation.value,
+        }
         size = len(table.operators)
-        return encode_bitmap(range(size), size), self.random.choice(values)
+        return encode_bitmap(range(size), size), values[self.random.choice(SHORT_CLAIMS)]
 
     def _choose_quorum(self, prompt: Observation) -> tuple[SignedObservation, ...] | None:
         """Choose the coalition's observations and enough honest ones for a quorum. Return None if there are too few."""
