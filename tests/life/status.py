@@ -46,6 +46,8 @@ class Status:
     def __init__(self, world):
         self.world, self.readings, self._blind_at = world, [], set()
         self._unreported_at, self._money_faults = set(), defaultdict(list)
+        self._awaited_retries = []
+        """One for each reading, because the target can change between two readings at one time."""
         self._troubled_at = {}
         """For each event that has been lost or delayed, the time of the reading before the first that said so."""
         chain = replace(world.chain.connect(), latency_s=0)
@@ -81,6 +83,7 @@ class Status:
         for event in troubled_events(health):
             self._troubled_at.setdefault(event.transaction_hash, self.readings[-1][0] if self.readings else 0)
         self.readings.append((now(), health))
+        self._awaited_retries.append(self._find_awaited_retry())
         self._money_faults[now()] += money.judge_reading(self.world, health)
         if not any(each.is_online for each in self.world.aggregators):
             self._unreported_at.add(now())
@@ -93,6 +96,18 @@ class Status:
     def add_fault(self, text):
         """Add a fault to the latest reading."""
         self._money_faults[self.readings[-1][0]].append(text)
+
+    def _find_awaited_retry(self):
+        """Return the due time of the oldest undelivered call that the target has stopped rejecting, or infinity.
+
+        A rejected delivery is only simulated, so it leaves no trace. Until the next retry, it is merely late.
+        """
+        service, target = self.world.service, self.world.service.target
+        if target is None or service.forwarder is not None or target.is_reverting:
+            return inf
+        ends = (each.end for each in self.world.periods if each.cause is oracle.TARGET_REVERTS)
+        rejected_until = max(ends, default=-inf)
+        return min((work.due_at for work in service.outstanding if work.due_at < rejected_until), default=inf)
 
     def _seems_online(self):
         """Return True if only operators' endpoints can be down."""
@@ -124,19 +139,19 @@ class Status:
 
     def judge(self, verdict):
         world, reported_at = self.world, {}
-        for time, health in self.readings:
+        for (time, health), awaited_since in zip(self.readings, self._awaited_retries, strict=True):
             verdict.counts[f"status {health.state.value}"] += 1
-            for kind, text in self._find_faults(time, health):
+            for kind, text in self._find_faults(time, health, awaited_since):
                 if time > reported_at.get((kind, text), -inf) + DAY:
                     verdict.add_fault(kind, time, text)
                 reported_at[kind, text] = time
             if health.state is ServiceState.IDLE:
                 verdict.add_fault("false status", time, f"{world.author.workflow.name} is idle")
 
-    def _find_faults(self, time, health):
+    def _find_faults(self, time, health, awaited_since):
         for text in (
-            *self._find_omissions(time, health),
-            *self._find_false_alarms(time, health),
+            *self._find_omissions(time, health, awaited_since),
+            *self._find_false_alarms(time, health, awaited_since),
             *self._judge_last_effect(time, health),
             *self._money_faults[time],
         ):
@@ -144,7 +159,7 @@ class Status:
         if self.world.author.workflow.awaited and health.events and not health.events.is_complete:
             yield "false status", "the account of events is incomplete"
 
-    def _find_omissions(self, time, health):
+    def _find_omissions(self, time, health, awaited_since):
         service, periods = self.world.service, self.world.periods
         codes = {problem.reason.code for problem in health.problems}
         phase, is_blind = service.first_phase, time in self._blind_at
@@ -163,6 +178,14 @@ class Status:
                 )
             if (cause is oracle.NO_QUORUM and is_blind) or is_unknown:
                 continue
+            if cause in (oracle.CALL_FAILED, oracle.CALLS_FAIL):
+                # The end of a period is recorded some seconds after the block that has the successful call.
+                if any(period.end - BLOCK_S < each <= time for each in self._effects):
+                    continue
+                if awaited_since <= period.start:
+                    if time > awaited_since + service.within_s + GRACE_S and not is_delivery_overdue(health):
+                        yield f"{health.state.value} for {sorted(codes)} while an overdue call awaits its retry"
+                    continue
             if cause.is_obstacle and cause.named_by and age_s > oracle.NOTICE_S and not codes:
                 yield f"healthy while {cause.name}"
             wait_s = cause.shown_within_s + (interval_s if interval_s > oracle.RESUME_S else 0)
@@ -193,10 +216,12 @@ class Status:
                 if is_overdue and not (is_resuming or is_ineffective or oracle.has_expired(work, periods)):
                     yield f"{health.state.value} without {work.what}"
 
-    def _find_false_alarms(self, time, health):
+    def _find_false_alarms(self, time, health, awaited_since):
         service = self.world.service
         done_at = max((each for each in self._effects if each <= time - MINUTE), default=-inf)
         for problem in health.problems:
+            if problem.reason is Reason.DELIVERY_OVERDUE and time > awaited_since + GRACE_S:
+                continue
             since = time - service.within_s - oracle.RESUME_S
             if problem.reason.code in AFTERMATH:
                 since = min(done_at, time - MINUTE - DAY * bool(service.project.workflow.awaited))
@@ -234,6 +259,13 @@ def troubled_events(health):
         for each in entries
         if each.reason and each.outcome in (EventOutcome.LOST, EventOutcome.IN_PROGRESS)
     ]
+
+
+def is_delivery_overdue(health):
+    return any(
+        each.reason is Reason.DELIVERY_OVERDUE and each.state is ServiceState.UNHEALTHY
+        for each in health.problems
+    )
 
 
 def codes_of(health):

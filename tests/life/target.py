@@ -33,6 +33,10 @@ class Target:
     def rejects(self, what) -> bool:
         return self.is_paused or what == self.stuck or (self.checks_need and not self.service.outstanding)
 
+    @property
+    def is_reverting(self) -> bool:
+        return bool(self.stuck) or self.rejects("")
+
     def give_up(self):
         """End the needs whose calls have expired."""
         self._failed_at = now()
@@ -84,7 +88,7 @@ class Target:
                 self._failed_at = now()
         else:
             self._refused_since = inf
-        if self.stuck or self.rejects(""):
+        if self.is_reverting:
             yield oracle.TARGET_REVERTS
         if now() < self._failed_at + SHOWN_S:
             yield from (oracle.CALL_FAILED, oracle.CALLS_FAIL)[: 1 + (self._missed > 1)]

@@ -1,17 +1,21 @@
-"""The verdict on a service after faults that the oracle of a whole life does not know."""
+"""The verdict on a service after faults, and at moments, that a whole life seldom or never meets."""
 
 from dataclasses import replace
 from itertools import cycle
+from random import Random
 
 import pytest
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.errors import ChainError
 from hourglass.extensions.services.health import ServiceState
+from hourglass.extensions.services.rules.common import build_problem
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
+from life.call_events import changed, need
+from life.chain import now
 from life.events import reboot
-from life.launch import DAY, ETHER, GWEI, HOUR, MINUTE
+from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
 from life.world import LAUNCHED_S, run_world
 
 
@@ -136,3 +140,47 @@ def test_a_feed_is_healthy_while_one_relayer_has_its_share_of_the_daily_limit(sp
         assert not world.service.outstanding
 
     health_after("price-oracle", script, 4 * MINUTE)
+
+
+def faults_around_a_retry(template, paused_s, falsify=lambda health: health):
+    """Pause the target, and read the status twice a block from the pause's end until the call has succeeded."""
+
+    async def script(world):
+        await world.until(LAUNCHED_S)
+        with changed(world.service.target, is_paused=True):
+            await need(world, Random(0))
+            await world.watch(paused_s)
+        health = await world.status.read()
+        world.status.readings[-1] = now(), falsify(health)
+        while world.service.outstanding:
+            await world.watch(BLOCK_S / 2)
+        world.end = now() + 2 * BLOCK_S
+
+    return [each.split(": ", 1)[1] for each in run_world(template, script, HOUR, operators=1).faults]
+
+
+@pytest.mark.parametrize(
+    ("template", "paused_s"),
+    [
+        ("payer", 140),
+        ("payer", 400),
+        *(
+            pytest.param(name, 400, marks=pytest.mark.soak)
+            for name in ("keeper", "timer", "security-monitor")
+        ),
+    ],
+)
+def test_the_status_is_true_while_a_rejected_call_awaits_its_retry(template, paused_s):
+    assert faults_around_a_retry(template, paused_s) == []
+
+
+def test_the_oracle_catches_a_status_that_hides_an_overdue_retry():
+    faults = faults_around_a_retry("payer", 400, lambda health: replace(health, problems=()))
+    assert any("an overdue call awaits its retry" in each for each in faults)
+
+
+def test_the_oracle_catches_a_status_that_calls_a_retry_overdue_too_early():
+    def falsify(health):
+        return replace(health, problems=(build_problem(ServiceState.UNHEALTHY, Reason.DELIVERY_OVERDUE, ""),))
+
+    assert "unhealthy without a cause: delivery_overdue" in faults_around_a_retry("payer", 140, falsify)
