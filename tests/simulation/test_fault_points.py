@@ -48,8 +48,12 @@ def survives_a_death(seed: int, point: FaultPoint, schedules: bool = False) -> N
 
 @each_stop
 def test_node_crash_at_each_kind_of_step_loses_no_work(node: str, step: CrashPoint) -> None:
-    """In the workflow of all five types, half way through."""
-    survives_a_death(0, FaultPoint(node, step, passages(0)[node, step] // 2))
+    """Half way through the workflow of all five types, unless the node does not take the step there.
+
+    Which aggregator sends depends on the execution's ID, and so on the definition's hash.
+    """
+    seed = next(seed for seed in range(4 * len(WORKFLOWS)) if passages(seed)[node, step])
+    survives_a_death(seed, FaultPoint(node, step, passages(seed)[node, step] // 2))
 
 
 @pytest.mark.soak
