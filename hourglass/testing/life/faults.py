@@ -8,17 +8,16 @@ from random import Random
 
 import httpx
 
+from hourglass.operations.review.forecast import SPIKE_BASE_FEE_WEI
 from hourglass.testing.life.apis import USUAL_SPREAD
 from hourglass.testing.life.chain.ledger import USUAL_BASE_FEE_WEI
 from hourglass.testing.life.machines import Machine
 from hourglass.testing.life.neighbour import send_burst
 from hourglass.testing.life.project import Project
 from hourglass.testing.life.reverting import rejecting
-from hourglass.testing.life.units import GWEI, HOUR, MINUTE
+from hourglass.testing.life.units import HOUR, MINUTE
 from hourglass.testing.life.world import World
 
-SPIKE_BASE_FEE_WEI = 100 * GWEI
-"""The gas price for which `hourglass release publish` advises a budget."""
 MOVING_SPREAD = 0.001
 MAX_LAG_BLOCKS = 2
 ORPHANED_BLOCKS = 3

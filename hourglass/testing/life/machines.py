@@ -39,7 +39,7 @@ RESTART_S = 5
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """What a machine has, whichever node it runs."""
+    """The resources of a machine, whichever node it runs."""
 
     name: str
     endpoint: NodeEndpoint

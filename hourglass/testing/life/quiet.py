@@ -27,7 +27,7 @@ MAX_SKIP_S = DAY
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What is known at one moment. Times are those of the life."""
+    """The facts of one moment. Times are those of the life."""
 
     now: float
     woke_at: float

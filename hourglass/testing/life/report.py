@@ -10,7 +10,7 @@ from hourglass.testing.life.units import format_span
 
 @dataclass(slots=True)
 class Report:
-    """What a service has done in a life. `str(report)` is the text that `live` prints.
+    """A service's actions, delays and bill in a life. `str(report)` is the text that `live` prints.
 
     Attributes:
         days: The days that the life has lasted.

@@ -34,7 +34,7 @@ Api = Callable[[Life, httpx.Request], Any]
 
 @dataclass(frozen=True, slots=True)
 class Script:
-    """What happens in one run: either stated episodes, or stories for which the seed plans them."""
+    """The course of one run: either stated episodes, or stories for which the seed plans them."""
 
     seed: int
     length_s: int
@@ -57,7 +57,7 @@ class Failure:
     """False if the life has failed while it was idle after its last episode."""
     timeline: Sequence[str]
     status: Sequence[str]
-    """What `status` reported at that moment."""
+    """The report of `status` at that moment."""
 
     @property
     def kind(self) -> object:

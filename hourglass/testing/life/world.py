@@ -46,7 +46,7 @@ AUTHOR_URL, NEIGHBOUR_URL = "http://author.example", "http://neighbour.example"
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """What every run of a life has in common."""
+    """The settings that every run of a life shares."""
 
     project: Project
     operators: int

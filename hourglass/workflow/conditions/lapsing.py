@@ -83,7 +83,7 @@ def has_negated_wait(condition: Condition) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class WindowTerms:
-    """What decides the end of one wait's window. Every operator finds the same end, whenever it looks."""
+    """The facts that decide the end of a wait's window. Every operator finds the same end, whenever it looks."""
 
     started_at: int
     timeout_s: int
