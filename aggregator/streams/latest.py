@@ -119,6 +119,7 @@ class _ChainView:
     """The values that were chosen for one chain."""
 
     certified: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
+    outrun: Signal[[StreamKey, ProvenStreamValue]] = field(default_factory=Signal)
     times: BoundedCache[StreamKey, int] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
 
 
@@ -158,6 +159,13 @@ class Streams:
     def certified_for(self, chain_id: ChainId) -> Signal[[StreamKey, ProvenStreamValue]]:
         """Return a signal like `certified`, for which only this chain's verdicts on tables matter."""
         return self._views.setdefault(chain_id, _ChainView()).certified
+
+    def outrun_for(self, chain_id: ChainId) -> Signal[[StreamKey, ProvenStreamValue]]:
+        """Return a signal for the values that `certified_for` omits only because they are not the newest.
+
+        If two executions tick at the same times, each node keeps the value that reaches it first, so nodes may differ.
+        """
+        return self._views.setdefault(chain_id, _ChainView()).outrun
 
     async def publish(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None = None) -> None:
         """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
@@ -205,9 +213,13 @@ class Streams:
         origin = Origin(table, start.is_replacement)
         self.tables.record_value(key, origin, new.time, plan.interval_s)
         for chain_id, view in self._views.items():
-            if view.times.get(key, 0) < new.time and self.tables.is_preferred(key, origin, chain_id):
+            if not self.tables.is_preferred(key, origin, chain_id):
+                continue
+            if view.times.get(key, 0) < new.time:
                 view.times.put_most_recent(key, new.time)
                 view.certified.emit(key, new)
+            else:
+                view.outrun.emit(key, new)
         if (before is None or before.time < new.time) and self.tables.is_preferred(key, origin):
             self.latest.put_most_recent(key, new)
             self.certified.emit(key, new)

@@ -170,6 +170,7 @@ class DeliveryExtension(Extension):
         core.trust_checks.extend(check.trusts_successor for check in self._checks)
         for feeds in self._feeds:
             core.streams.certified_for(feeds.chain.chain_id).connect(feeds.on_value_certified)
+            core.streams.outrun_for(feeds.chain.chain_id).connect(feeds.on_value_outrun)
 
     def _add_stream_jobs(
         self, core: NodeCore, job: DeliveryWork, sender: TransactionSender, chain: Chain

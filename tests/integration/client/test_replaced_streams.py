@@ -142,6 +142,17 @@ async def test_named_reader_keeps_the_values_that_its_chain_accepts(version: int
             assert await node.read(f"latest?chain={SOURCE}") == await node.read("latest") == replacement
 
 
+async def test_the_later_of_two_values_with_one_time_is_announced_only_as_outrun() -> None:
+    successor, certified, outrun = Execution(NEW), [], []
+    async with serving(set()) as node:
+        await node.publish(1, ORIGINAL, successor)
+        node.streams.certified_for(SOURCE).connect(lambda _, value: certified.append(value.execution_id))
+        node.streams.outrun_for(SOURCE).connect(lambda _, value: outrun.append(value.execution_id))
+        await node.publish(2, ORIGINAL, successor)
+        await node.publish(3, successor, ORIGINAL)
+    assert certified == outrun[::-1] == [ORIGINAL.id, successor.id]
+
+
 async def test_a_chain_that_accepts_both_tables_keeps_the_original() -> None:
     async with serving({(DESTINATION, OLD)}) as node:
         await node.publish(1, ORIGINAL)

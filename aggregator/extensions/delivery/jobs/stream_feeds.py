@@ -161,6 +161,13 @@ class StreamFeedWork(Work[TrackedFeed]):
         if tracked.is_due:
             self.wakeup.set()
 
+    def on_value_outrun(self, key: StreamKey, value: ProvenStreamValue) -> None:
+        """Record a value that will not be sent, so that the leader does not depend on the order of arrival."""
+        if (tracked := self.feeds.get(key)) is not None:
+            tracked.follow_execution(value)
+            if tracked.is_due:
+                self.wakeup.set()
+
     def add(self, logged: Any) -> None:
         """Apply a chain event. After a `ConsumerSet` event, the phase may have a new feed contract, so its feeds are
         reread.

@@ -110,14 +110,18 @@ class TrackedFeed:
     def __post_init__(self) -> None:
         self.leading = self.value
 
-    def advance(self, value: ProvenStreamValue, now: float) -> None:
-        """Record the stream's next value."""
+    def follow_execution(self, value: ProvenStreamValue) -> None:
+        """Record that the value's execution still ticks, which can change the leader."""
         # The values of overlapping executions alternate, and the leader must not change with each of them.
         has_stopped = value.time > self.leading.time + max(MAX_VALUE_AGE_S, 2 * value.interval_s)
         if has_stopped or value.proof.execution_number >= self.leading.proof.execution_number:
             if value.execution_id != self.leading.execution_id:
                 self.progress.turn = None
             self.leading = value
+
+    def advance(self, value: ProvenStreamValue, now: float) -> None:
+        """Record the stream's next value."""
+        self.follow_execution(value)
         old, new = self.value.proof.tree, value.proof.tree
         has_other_keys = old is not None and new is not None and old.keys.ids != new.keys.ids
         self.previous = self.value if has_other_keys and self.value.table == value.table else None

@@ -68,6 +68,10 @@ def definition_of(version: int) -> bytes:
     return b"\xde" * 31 + bytes([version])
 
 
+def key_of(version: int):
+    return definition_of(version), 0, keccak(b"")
+
+
 @dataclass(repr=False)
 class Scene:
     """Two aggregators and a forwarder. A block is mined at each multiple of 12 s."""
@@ -114,7 +118,9 @@ class Scene:
             models={TARGET: replace(queue_in(self.ledger.latest_block.state), **changes)}
         )
 
-    async def tick(self, at: int, *, delay_s: int = DELAY_S, version: int = 1, execution=EXECUTION) -> None:
+    async def certify(
+        self, at: int, *, delay_s: int = DELAY_S, version: int = 1, execution=EXECUTION
+    ) -> ProvenStreamValue:
         """Certify what the target requested `delay_s` before the time `at`."""
         await asyncio.sleep(at + 0.3 - now())
         blocks = self.ledger.stored_blocks(0, self.ledger.head.number)
@@ -125,9 +131,12 @@ class Scene:
         action = encode_action(Action(calls, forwarder, read.header.number, read.header.hash, self.gas_limit))
         terms = state.forwarders[FORWARDER].source, state.tables[MAIN_SET_ID][-1], definition_of(version)
         proof = prove_tick(*terms, self.epoch + at, action, version=version, number=execution[0])
-        value = ProvenStreamValue(execution, "serve", proof, CREATOR, self.interval_s, None, sends_calls=True)
+        return ProvenStreamValue(execution, "serve", proof, CREATOR, self.interval_s, None, sends_calls=True)
+
+    async def tick(self, at: int, *, version: int = 1, **options) -> None:
+        value = await self.certify(at, version=version, **options)
         for work in self.works:
-            work.on_value_certified((definition_of(version), 0, keccak(b"")), value)
+            work.on_value_certified(key_of(version), value)
 
     async def ticks(self, first: int, last: int, every: int = 12) -> None:
         for at in range(first, last + 1, every):
@@ -308,6 +317,22 @@ def test_two_overlapping_executions_with_different_leaders_act_once_for_each_nee
         for at in range(12, 240, 12):
             await scene.tick(at)
             await scene.tick(at + 5, execution=LED_BY_BACKUP)
+
+    scene = play([24, 120], story)
+    assert (scene.sent, scene.served) == ([(72, BACKUP), (168, BACKUP)], [0, 1])
+
+
+@pytest.mark.parametrize("first_is_own", [True, False])
+def test_aggregators_agree_on_the_leader_of_two_executions_that_tick_at_once(first_is_own: bool) -> None:
+    """Each aggregator gets another execution's value first. Otherwise both would lead, or both would wait."""
+
+    async def story(scene: Scene) -> None:
+        for at in range(12, 240, 12):
+            values = [await scene.certify(at), await scene.certify(at, execution=LED_BY_BACKUP)]
+            for work, order in zip(scene.works, (values, values[::-1]), strict=True):
+                first, second = order if first_is_own else order[::-1]
+                work.on_value_certified(key_of(1), first)
+                work.on_value_outrun(key_of(1), second)
 
     scene = play([24, 120], story)
     assert (scene.sent, scene.served) == ([(72, BACKUP), (168, BACKUP)], [0, 1])
