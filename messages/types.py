@@ -264,3 +264,5 @@ class Refusal:
     """The certified ticks that a proposed series lacks. The field is present only with the code `tick_left_out`."""
     frames: str | None = None
     """The file, line and function of each frame of the author's code, one on each line, if that code raised."""
+    outage: str | None = None
+    """The reason code of a request that had found its server unavailable before the author's code failed."""

@@ -202,6 +202,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "detail": text_codec(MAX_DETAIL_CHARACTERS),
             "omitted": optional_codec(list_codec(CERTIFIED_TICK, MAX_TICKS)),
             "frames": optional_codec(text_codec(MAX_FRAMES_CHARACTERS)),
+            "outage": optional_codec(text_codec(MAX_CODE_CHARACTERS)),
         },
     ),
 }

@@ -1,7 +1,7 @@
 """Tells from the operators' last answers why an attempt has missed its deadline. Performs no I/O.
 
 A miss is a failure only if the answers alone rule out a quorum. If the silent operators could have completed one, it is
-an outage, and costs the event none of its executions.
+an outage, and costs the event none of its executions. So is a handler's failure while its API is down.
 """
 
 from collections import Counter
@@ -52,6 +52,8 @@ class _Refused(NamedTuple):
     since: float
     """The time of the first of the operator's consecutive refusals with this reason."""
     at: float
+    is_in_outage: bool
+    """True if the handler has failed after an API or an endpoint was unavailable."""
 
 
 @dataclass(slots=True)
@@ -89,7 +91,7 @@ class LastAnswers:
                 )
                 if not is_vague:
                     since = before.since if before is not None and before.reason is reason else now
-                    self._refused[operator] = _Refused(reason, since, now)
+                    self._refused[operator] = _Refused(reason, since, now, message.outage is not None)
 
     def find_cause(self, now: float, is_certified: bool) -> MissCause:
         """Return why the attempt has no result on-chain, given the time at which its deadline passed."""
@@ -104,7 +106,7 @@ class LastAnswers:
         slow_since = now - self.terms.duration_s / 2
         failed = self._find_outvoted() | self._select(
             lambda last: (
-                last.reason in FAILURES
+                (last.reason in FAILURES and not last.is_in_outage)
                 or (
                     last.reason is Reason.STILL_WORKING
                     and last.since <= slow_since

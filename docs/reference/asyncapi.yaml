@@ -781,6 +781,13 @@ components:
                 - type: 'null'
                 description: The file, line and function of each frame of the author's code, one on each line, if
                   that code raised.
+              outage:
+                oneOf:
+                - type: string
+                  maxLength: 64
+                - type: 'null'
+                description: The reason code of a request that had found its server unavailable before the author's
+                  code failed.
   schemas:
     uint32_field:
       type: integer

@@ -11,6 +11,7 @@ from agent.egress.egress import Egress
 from agent.performers import python_worker
 from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import build_worker_request
+from agent.performers.service_outages import OutageWatch
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
@@ -95,7 +96,11 @@ class DirectPerformer:
 
     async def _run(self, function: Callable[..., Awaitable[T]], work: PerformerCall, timeout_s: float) -> T:
         workflow, request = self._find_workflow(work.definition_hash), self._request(work, timeout_s)
-        return await _run_with_timeout(timeout_s, function(workflow, request, _chain_source(work)))
+        watch = OutageWatch()
+        if "http" in request:
+            request["http"] = watch.wrap("http", request["http"])
+        with watch.explaining_errors():
+            return await _run_with_timeout(timeout_s, function(workflow, request, _chain_source(work, watch)))
 
     def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
         request = build_worker_request(work) | {"conditions": self._conditions}
@@ -130,8 +135,9 @@ async def _run_with_timeout(timeout_s: float, code: Awaitable[T]) -> T:
         raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
 
 
-def _chain_source(work: PerformerCall) -> RemoteChainSource | None:
+def _chain_source(work: PerformerCall, watch: OutageWatch | None = None) -> RemoteChainSource | None:
     """Return a source that groups calls as a handler's own process does."""
     if work.chain is None:
         return None
-    return RemoteChainSource(partial(serve_chain_read, work.chain.source, open_chain=work.open_chain))
+    serve = partial(serve_chain_read, work.chain.source, open_chain=work.open_chain)
+    return RemoteChainSource(serve if watch is None else watch.wrap("chain", serve))

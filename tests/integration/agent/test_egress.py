@@ -739,6 +739,10 @@ async def abandon(ctx: Context) -> bytes:
     await ctx.http.get(url)
     return b"done"
 
+@wf.coordination(**common)
+async def parse(ctx: Context) -> bytes:
+    return (await ctx.http.get(ctx.payload.decode())).json()
+
 @wf.task
 async def on_task(task: TaskContext) -> bytes:
     return (await task.http.get(task.payload.decode())).content
@@ -786,6 +790,22 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
             "the abandoned request to end with its handler",
             timeout_s=TIMEOUT_S / 3,
         )
+
+
+@pytest.mark.processes
+async def test_a_failure_after_an_unavailable_server_names_the_outage(world: World, tmp_path: Path) -> None:
+    file = write_workflow(tmp_path / "code")
+    async with PythonPerformer.start([f"{file}:wf"], {}, egress=LocalEgress(world.gateway())) as performer:
+        outages = []
+        for status in (500, 404):
+            world.replies = [web.Response(status=status, text="no JSON")]
+            with pytest.raises(HandlerError) as raised:
+                await observe(performer, world.url(), index=2)
+            assert raised.value.reason is Reason.HANDLER_FAILED
+            assert "JSONDecodeError" in raised.value.detail
+            assert "parse" in raised.value.frames
+            outages.append(getattr(raised.value, "outage", None))
+    assert outages == [Reason.HTTP_FAILED, None]
 
 
 @pytest.mark.processes

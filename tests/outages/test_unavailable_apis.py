@@ -1,0 +1,105 @@
+"""An API's outage spends none of an event's three executions. The handlers make real requests with `ctx.http`."""
+
+import asyncio
+
+import httpx
+import pytest
+from life.launch import HOUR
+
+from hourglass import Call, Context, Workflow
+from outages.outcomes import ABANDONED, describe, is_unhealthy
+from outages.rig import cover, play
+from outages.workflows import OWED, id_of
+
+URL = "https://claims.example/1"
+OUTAGE_S = HOUR
+"""Three executions fail within half of this time."""
+
+
+async def refuse_connections(_request):
+    raise httpx.ConnectError("connection refused")
+
+
+async def hang(_request):
+    await asyncio.sleep(HOUR)
+
+
+def answer_with(status):
+    async def serve(_request):
+        return httpx.Response(status, text="<html>error</html>")
+
+    return serve
+
+
+async def check_status(ctx):
+    (await ctx.http.get(URL)).raise_for_status()
+
+
+async def parse_without_a_check(ctx):
+    (await ctx.http.get(URL)).json()
+
+
+async def raise_an_own_error(ctx):
+    (response,) = await asyncio.gather(ctx.http.get(URL), return_exceptions=True)
+    if isinstance(response, Exception):
+        raise ValueError("no source has answered")
+
+
+def payer(ask):
+    workflow = Workflow("payer", operator_set=1, threshold="66.67%", hosts=["claims.example"])
+    workflow.on_event(cover, cover.Opened)
+
+    @workflow.immediate(timeout="1m", **OWED)
+    async def pay(ctx: Context) -> Call:
+        await ask(ctx)
+        return cover.pay(id_of(ctx))
+
+    return workflow
+
+
+class Api:
+    def __init__(self, broken):
+        self.broken = broken
+
+    async def serve(self, request):
+        return httpx.Response(200, json={}) if self.broken is None else await self.broken(request)
+
+
+def play_with(monkeypatch, api, ask, script):
+    monkeypatch.setattr("outages.rig.EventService.serve_http", api.serve, raising=False)
+    play(lambda: payer(ask), script)
+
+
+@pytest.mark.parametrize(
+    ("broken", "ask"),
+    [
+        pytest.param(answer_with(503), check_status, id="503"),
+        pytest.param(refuse_connections, raise_an_own_error, id="refused, with the handler's own error"),
+        pytest.param(refuse_connections, check_status, id="refused", marks=pytest.mark.soak),
+        pytest.param(answer_with(429), check_status, id="429", marks=pytest.mark.soak),
+        pytest.param(answer_with(502), parse_without_a_check, id="502 as HTML", marks=pytest.mark.soak),
+        pytest.param(hang, check_status, id="no answer", marks=pytest.mark.soak),
+    ],
+)
+def test_a_claim_is_paid_once_after_an_outage_of_its_api(monkeypatch, broken, ask):
+    api = Api(broken)
+
+    async def script(world):
+        world.service.emit(1)
+        await world.sleep(OUTAGE_S)
+        assert await is_unhealthy(world)
+        api.broken = None
+        await world.wait_for(lambda: world.service.calls, OUTAGE_S)
+        assert world.service.count(cover.pay(1)) == 1, await describe(world)
+        assert ABANDONED not in world.alerts_since()
+
+    play_with(monkeypatch, api, ask, script)
+
+
+def test_an_api_that_rejects_the_request_costs_three_executions(monkeypatch):
+    async def script(world):
+        world.service.emit(1)
+        assert await world.wait_for(lambda: ABANDONED in world.alerts_since(), OUTAGE_S)
+        assert len(world.executions) == 3
+
+    play_with(monkeypatch, Api(answer_with(404)), check_status, script)
