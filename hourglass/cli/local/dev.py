@@ -31,7 +31,6 @@ from hourglass.cli.local.fork import FORK_URL, ForkOptions, choose_fork, open_fo
 from hourglass.cli.local.lost_events import print_lost_events
 from hourglass.cli.local.plan import (
     DEFAULT_WORKFLOW,
-    MAX_OPERATORS,
     SCHEDULE_DEPOSIT_ETHER,
     SHUTDOWN_GRACE_S,
     WEIGHTS,
@@ -42,6 +41,7 @@ from hourglass.cli.local.plan import (
     serve_example_prices,
 )
 from hourglass.cli.local.project import LocalProject
+from hourglass.localnet.conventions import MAX_OPERATORS
 from hourglass.localnet.default_stakes import required_stake_of
 from hourglass.localnet.node_processes import preload
 from hourglass.project.contract_addresses import FORK_CHAIN

@@ -18,8 +18,6 @@ WEIGHTS = (400, 250, 150, 120, 80)
 """The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
 Larger networks repeat the weights.
 """
-MAX_OPERATORS = 25
-"""Maximum number of operators on a local network. Each runs two processes, so more would overload a laptop."""
 SHUTDOWN_GRACE_S = 10.0
 """The time that a local network's nodes are given to shut down."""
 SCHEDULE_DEPOSIT_ETHER = "10"

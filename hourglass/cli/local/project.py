@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from rich.markup import escape
 
 from hourglass.errors import ConfigError, HourglassError
+from hourglass.localnet.conventions import STORY_FILE
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.project.workflow_files import describe_import_error, load_file
 from hourglass.reasons import Reason
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.identifiers import Address
 
-STORY_FILE = "story.py"
 CONTRACT_FOLDERS = ("contracts", "src", "out")
 """The folders that hold a Foundry project's Solidity sources and build output."""
 POLL_INTERVAL_S = 1.0

@@ -17,9 +17,10 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import create_silent_payer
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.cli.local.handler_access import with_access, with_sandbox
-from hourglass.cli.local.plan import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan
+from hourglass.cli.local.plan import SCHEDULE_DEPOSIT_ETHER, network_plan
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.execution import Execution
+from hourglass.localnet.conventions import MAX_OPERATORS
 from hourglass.localnet.default_stakes import required_stake_of
 from hourglass.localnet.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
 from hourglass.localnet.project.fixed_addresses import compile_if_changed, deploy_at_known_addresses

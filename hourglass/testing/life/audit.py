@@ -22,7 +22,8 @@ class Audit:
 
     def check_actions(self) -> None:
         """Count the actions since the last check. Raises CheckError if one has acted twice or late."""
-        actions, self.history.new_actions = self.history.new_actions, []
+        actions = self.history.new_actions
+        self.history.new_actions = []
         for number, action in enumerate(actions):
             self.report.actions.update(self._name_effects(action))
             self._require_timely(action)
@@ -75,10 +76,8 @@ class Audit:
         if action.execution is None or (key := action.execution.event) is None:
             return
         for earlier in self._served.setdefault(key, []):
-            repeated = [call for call in action.calls if call in earlier.calls]
-            # A later phase may repeat a call on purpose, if it has seen the first one's effect.
-            is_blind = bool(repeated) and action.has_logs and action.decided_at < earlier.at
-            if earlier.phase == action.phase or is_blind:
+            if earlier.phase == action.phase or _repeats_blindly(action, earlier):
+                repeated = _find_repeated(action, earlier)
                 what = self._describe(repeated[0]) if repeated else f"The result of `{action.phase}`"
                 assert earlier.execution is not None
                 text = (
@@ -91,15 +90,24 @@ class Audit:
     def _warn_of_twin(self, action: Action, before: Sequence[Action]) -> None:
         """Two events may well be owed the same call, so only the author can tell whether this is a double payment."""
         for earlier in before:
-            repeated = [call for call in action.calls if call in earlier.calls]
-            is_twin = (
-                action.phase and earlier.execution is not action.execution and action.decided_at < earlier.at
-            )
-            if repeated and is_twin and action.has_logs:
-                name = self._describe(repeated[0]).partition("(")[0]
+            if (
+                action.phase
+                and earlier.execution is not action.execution
+                and _repeats_blindly(action, earlier)
+            ):
+                name = self._describe(_find_repeated(action, earlier)[0]).partition("(")[0]
                 text = (
                     f"Two executions decided the same call of {name} at once, and both took effect. If once is right, "
                     "let the contract ignore the second."
                 )
                 if text not in self.report.warnings:
                     self.report.warnings.append(text)
+
+
+def _find_repeated(action: Action, earlier: Action) -> list[Call]:
+    return [call for call in action.calls if call in earlier.calls]
+
+
+def _repeats_blindly(action: Action, earlier: Action) -> bool:
+    """Return True if a call has taken effect again, and was decided before its first effect could be seen."""
+    return bool(_find_repeated(action, earlier)) and action.has_logs and action.decided_at < earlier.at

@@ -132,7 +132,8 @@ class Author:
         """Return the times at which an aggregator can start an occurrence."""
         if not any(workflow.schedules for workflow in self.project.workflows.values()):
             return ()
-        schedules, times = self.account.schedules, []
+        schedules = self.account.schedules
+        times = []
         running = {execution.workflow for execution in self.history.running}
         for overview in await schedules.list_timed_overviews():
             is_blocked = overview.workflow in running and not await schedules.allows_overlaps(

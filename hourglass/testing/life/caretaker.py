@@ -46,7 +46,8 @@ class Caretaker:
 
     async def keep_inspecting(self) -> None:
         """Inspect the service after each obstacle and at growing intervals, until cancelled."""
-        clock, obstacles = self.world.clock, self.world.obstacles
+        clock = self.world.clock
+        obstacles = self.world.obstacles
         inspected_at = loop_time()
         while True:
             await clock.wait_for_block()
@@ -58,7 +59,8 @@ class Caretaker:
 
     async def wait_until_settled(self) -> list[ServiceHealth]:
         """Wait until the present work has ended and no event is in progress. Raises CheckError."""
-        world, start = self.world, loop_time()
+        world = self.world
+        start = loop_time()
         await world.clock.sleep(SETTLE_S)
         work = [execution for execution in world.history.running if _has_work(execution)]
 
@@ -82,12 +84,17 @@ class Caretaker:
         workflows = self.world.setting.project.workflows.values()
         # A timer's failure shows until its next execution has succeeded.
         period_s = max(
-            (DAY / occurrences_per_day(each) for flow in workflows for each in flow.schedules), default=0
+            (
+                DAY / occurrences_per_day(schedule)
+                for workflow in workflows
+                for schedule in workflow.schedules
+            ),
+            default=0,
         )
         deadline = self.world.obstacles.find_deadline(loop_time(), HEALTHY_WITHIN_S + min(period_s, KEPT_S))
         pause_s = FIRST_PAUSE_S
         while ailing := [
-            each for each in healths if each.state in (ServiceState.UNHEALTHY, ServiceState.UNKNOWN)
+            health for health in healths if health.state in (ServiceState.UNHEALTHY, ServiceState.UNKNOWN)
         ]:
             if loop_time() >= deadline:
                 problem = ailing[0].problems[0]
@@ -96,7 +103,8 @@ class Caretaker:
                 )
                 raise CheckError(f"status {problem.reason.code}", text)
             await self.world.clock.sleep(min(pause_s, deadline - loop_time()))
-            healths, pause_s = await self.inspect(), 2 * pause_s
+            healths = await self.inspect()
+            pause_s *= 2
         return healths
 
     async def _wait_while(self, holds: Callable[[], bool], since: float) -> None:
@@ -112,7 +120,8 @@ class Caretaker:
     def _require_progress(
         self, start: float, pending: Sequence[ServiceEvent], work: Sequence[Execution]
     ) -> None:
-        obstacles, now = self.world.obstacles, loop_time()
+        obstacles = self.world.obstacles
+        now = loop_time()
         if now > obstacles.find_deadline(start, STUCK_S):
             for event in (event for event in pending if event.reason is not None):
                 text = f"{self._describe(event)} is still not served after {format_span(now - start)}. {event.detail}"
@@ -122,7 +131,8 @@ class Caretaker:
             raise CheckError("stuck", f"{name} is still in progress after {format_span(now - start)}.")
 
     async def _handle_loss(self, event: ServiceEvent) -> None:
-        longest_s, latest = self.world.obstacles.longest_s, event.executions[-1:]
+        longest_s = self.world.obstacles.longest_s
+        latest = event.executions[-1:]
         has_expired = event.reason is Reason.CALL_EXPIRED and longest_s > 0
         text = f"{self._describe(event)} is lost. {event.detail}"
         if not (has_expired or longest_s >= LONG_OUTAGE_S) or not latest or latest[0] in self._retried:

@@ -77,7 +77,8 @@ class Clock:
                 self.note_change()
                 if self.history is not None:
                     self.history.record_block(number)
-            mined, self._next_block = self._next_block, asyncio.Event()
+            mined = self._next_block
+            self._next_block = asyncio.Event()
             mined.set()
             await asyncio.sleep(DECIDE_AT_S)
             # The timers need reads, and can only shorten a skip.
@@ -85,7 +86,8 @@ class Clock:
                 self._skip(blocks)
 
     def _count_skippable(self, timers: Sequence[float]) -> int:
-        now, awake_from = loop_time(), [read() for read in self._awaiting]
+        now = loop_time()
+        awake_from = [read() for read in self._awaiting]
         if self.history is None or not self.ledger.is_idle or any(time <= now for time in awake_from):
             return 0
         moments = [*self._moments, *awake_from, *timers]

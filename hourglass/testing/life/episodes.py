@@ -89,10 +89,12 @@ class Planner:
 
     def plan(self, length_s: int, every_s: int) -> Iterator[Episode]:
         """Yield one episode in each period, and at least one of each story. Each is planned after the one before."""
-        stories, kinds = self._deal(self.stories), self._deal(self.kinds)
+        stories = self._deal(self.stories)
+        kinds = self._deal(self.kinds)
         for number in range(max(length_s // every_s, len(self.stories))):
             offset_s = self.random.randrange(0, max(1, every_s // 2), MINUTE) if number else 0
-            start, story = format_span(FIRST_START_S + number * every_s + offset_s), next(stories)
+            start = format_span(FIRST_START_S + number * every_s + offset_s)
+            story = next(stories)
             faults = []
             # The first play shows that the story is right, and where its steps are.
             if story in self.steps_s:

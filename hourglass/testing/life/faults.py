@@ -21,9 +21,12 @@ from hourglass.testing.life.world import World
 MOVING_SPREAD = 0.001
 MAX_LAG_BLOCKS = 2
 ORPHANED_BLOCKS = 3
-UPGRADE_DOWN_S, UPGRADE_PAUSE_S = 20, 2 * MINUTE
+UPGRADE_DOWN_S = 20
+UPGRADE_PAUSE_S = 2 * MINUTE
 UPGRADE = "a release is published"
-OPERATORS, AGGREGATORS, APIS = (frozenset({part}) for part in ("operators", "aggregators", "APIs"))
+OPERATORS = frozenset({"operators"})
+AGGREGATORS = frozenset({"aggregators"})
+APIS = frozenset({"APIs"})
 
 
 def _always(_: Project) -> bool:
@@ -146,7 +149,9 @@ async def _move_prices(world: World, _: Random) -> AsyncIterator[None]:
 def _revert_targets(world: World, _: Random) -> AbstractAsyncContextManager[None]:
     project = world.setting.project
     consumers = {
-        consumer.account for each in project.definitions.values() for consumer in each.consumers.values()
+        consumer.account
+        for definition in project.definitions.values()
+        for consumer in definition.consumers.values()
     }
     targets = {
         world.contracts[name] for name in project.config.all_contracts if name in world.contracts

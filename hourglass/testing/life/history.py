@@ -160,7 +160,8 @@ class History:
             self._record_ticks(receipt, emitters, now)
 
     def _match_event(self, log: ChainLog, index: int, now: int) -> None:
-        emitter, transaction = log.emitter, bytes(log.tx_hash)
+        emitter = log.emitter
+        transaction = bytes(log.tx_hash)
         for name, workflow in self.project.workflows.items() if self.is_published else ():
             for rule in workflow.awaited:
                 if not rule.matches(emitter, log.topics):
@@ -190,7 +191,8 @@ class History:
                 self._record_progress(self.executions[event.execution_id], event, now)
 
     def _record_start(self, start: steps.WorkflowExecutionStarted, now: int) -> None:
-        name, event = self._workflows[start.workflow_id], decode_event_payload(start.payload)
+        name = self._workflows[start.workflow_id]
+        event = decode_event_payload(start.payload)
         self.execution_count += 1
         execution = Execution(f"execution {self.execution_count}", name, now, None)
         text = f"{execution.label} of {name} starts"
@@ -237,16 +239,12 @@ class History:
         return text if len(text) <= MAX_VALUE_CHARS else text[:MAX_VALUE_CHARS] + "…"
 
     def _record_delivery(self, log: ChainLog, emitters: set[Address], now: int) -> None:
-        execution, index = (
-            self.executions.get(ExecutionId(log.topics[1])),
-            PhaseIndex(int.from_bytes(log.topics[2])),
-        )
+        execution = self.executions.get(ExecutionId(log.topics[1]))
+        index = PhaseIndex(int.from_bytes(log.topics[2]))
         if execution is None or not (result := execution.results[index]).value:
             return
-        consumer, phase = (
-            Address(log.topics[3][12:]),
-            self.project.definitions[execution.workflow].phases[index],
-        )
+        consumer = Address(log.topics[3][12:])
+        phase = self.project.definitions[execution.workflow].phases[index]
         calls = tuple(decode_calls(result.value)) if holds_calls(result.value) else ()
         terms, _ = split_terms(result.value) if calls else (None, b"")
         decided_at = terms.read_at - EPOCH if terms and terms.read_at else result.started_at

@@ -9,6 +9,7 @@ from inspect import iscoroutinefunction
 from math import ceil
 from pathlib import Path
 
+from hourglass.localnet.conventions import MAX_OPERATORS
 from hourglass.testing.argument_checks import require_kind
 from hourglass.testing.life.episodes import Episode
 from hourglass.testing.life.playing import name_of
@@ -24,7 +25,7 @@ from hourglass.testing.mock_http import MockSecret, mock_egress
 from hourglass.testing.progress import ProgressLines, show
 from hourglass.workflow.phase_arguments import Duration
 
-DEFAULT_OPERATORS, MAX_OPERATORS = 4, 25
+DEFAULT_OPERATORS = 4
 MAX_DAYS = 3_650
 
 
@@ -87,7 +88,8 @@ def live(
         Path(project) if project is not None else Path(caller).parent if caller else Path.cwd()
     )
     mock_egress(loaded.permissions, None, secrets)  # This checks the secrets' names.
-    setting, progress = Setting(loaded, operators, secrets), ProgressLines()
+    setting = Setting(loaded, operators, secrets)
+    progress = ProgressLines()
 
     def show_time(time: float) -> None:
         progress.update(lambda: f"The life is at {format_moment(time)}{f', of {days:g} days' * bool(days)}.")
@@ -137,8 +139,8 @@ def _build_script(
     require_kind("stories", stories, Sequence, "a list of async functions, such as `[depeg]`")
     if not stories:
         raise TypeError("`stories` must be a list of at least one async function, such as `[depeg]`.")
-    episodes = [each for each in stories if isinstance(each, Episode)]
-    plain = [each for each in stories if not isinstance(each, Episode)]
+    episodes = [story for story in stories if isinstance(story, Episode)]
+    plain = [story for story in stories if not isinstance(story, Episode)]
     if episodes and plain:
         raise TypeError("`stories` has both functions and episodes: list only one kind.")
     for story in (*plain, *(episode.story for episode in episodes), *filter(None, [invariant])):

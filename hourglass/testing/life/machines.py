@@ -66,7 +66,8 @@ class Machine(ABC):
 
     async def stop(self) -> None:
         """Cut the machine's power."""
-        task, self._task = self._task, None
+        task = self._task
+        self._task = None
         if task is not None:
             task.cancel()
             await asyncio.wait([task])
@@ -106,7 +107,8 @@ class Operator(Machine):
         self._open_performer = open_performer
 
     async def _run(self, bus: MemoryBus) -> None:
-        config, releases = self._config, InstalledReleases(self._open_performer)
+        config = self._config
+        releases = InstalledReleases(self._open_performer)
         async with EvmChain.connect(config.chain, votes_on_head=True) as chain:
             deliveries = await open_deliveries(chain, config.chain)
             initiators = EvmInitiators(chain, deliveries, await open_schedules(chain, config.chain))

@@ -32,7 +32,8 @@ class Books:
 
     async def open(self, healths: Sequence[ServiceHealth]) -> None:
         """Record the funds after the launch."""
-        project, author = self.world.setting.project, self.world.author
+        project = self.world.setting.project
+        author = self.world.author
         self._deposited_wei = _sum_funds(healths)
         self._skipped_before_s = self.world.clock.skipped_s
         streams = [name for name, definition in project.definitions.items() if longest_stream_s(definition)]
@@ -41,7 +42,8 @@ class Books:
 
     def check(self, healths: Sequence[ServiceHealth]) -> None:
         """Update the report. Raises CheckError if the deposits would have run out."""
-        report, held_wei = self.report, _sum_funds(healths)
+        report = self.report
+        held_wei = _sum_funds(healths)
         skipped_s = self.world.clock.skipped_s - self._skipped_before_s
         deposited_wei = self._deposited_wei + self.world.author.added_wei
         report.bill_wei = deposited_wei - held_wei
@@ -58,10 +60,12 @@ class Books:
             raise CheckError("money", text)
 
     async def _forecast_day(self, names: Sequence[str]) -> int:
-        project, account = self.world.setting.project, self.world.author.account
+        project = self.world.setting.project
+        account = self.world.author.account
         services = []
         for name in (name for name in names if project.workflows[name].schedules):
-            workflow, definition = project.workflows[name], project.definitions[name]
+            workflow = project.workflows[name]
+            definition = project.definitions[name]
             feeds = await find_workflow_feeds(account, project.config, workflow, definition)
             services.append(Service.of(workflow, with_feeds(definition, feeds)))
         vault = await AtCostVault.current(account.chain)

@@ -39,7 +39,8 @@ class Player:
     _books: Books = field(init=False)
 
     def __post_init__(self) -> None:
-        world, chain = self.world, self.world.chain
+        world = self.world
+        chain = self.world.chain
         self._caretaker = Caretaker(world, self.report)
         self._audit = Audit(world.history, self.report)
         self._books = Books(world, self.report)
@@ -77,7 +78,8 @@ class Player:
         return self.report
 
     async def _idle_until(self, time: float) -> None:
-        author, start = self.world.author, loop_time()
+        author = self.world.author
+        start = loop_time()
         if time > start + 10 * MINUTE:
             await author.pause_frequent_timers()
             await self.world.clock.until(time)
@@ -126,7 +128,8 @@ class Player:
             raise self.world.apis.mock_error
 
     async def _cause(self, fault: Fault, random: Random) -> None:
-        world, kind = self.world, KINDS[fault.kind]
+        world = self.world
+        kind = KINDS[fault.kind]
         await world.clock.sleep(fault.at_s)
         world.stage.timeline.add(f"FAULT: {fault.kind}")
         obstacle = Obstacle(loop_time())

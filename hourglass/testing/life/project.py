@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from hourglass.localnet.conventions import STORY_FILE
 from hourglass.localnet.default_stakes import required_stake_of
 from hourglass.localnet.project.fixed_addresses import compile_if_changed
 from hourglass.operations.project.settings import ProjectConfig, load_project
@@ -25,8 +26,6 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.handler.permissions import Permissions
 from hourglass.workflow.identifiers import Address
-
-STORY_FILE = "story.py"
 
 
 @dataclass(frozen=True)

@@ -42,11 +42,14 @@ class Situation:
 
 def count_skippable_blocks(situation: Situation) -> int:
     """Return the length of the quiet stretch that begins now."""
-    now, calm_s = situation.now, situation.now - situation.changed_at
+    now = situation.now
+    calm_s = situation.now - situation.changed_at
     attempts = [attempt for execution in situation.running for attempt in execution.attempts.values()]
-    ticks = [_read_ticks(attempt) for attempt in attempts if attempt.phase.phase_type is PhaseType.CONTINUOUS]
+    streams = [
+        _read_ticks(attempt) for attempt in attempts if attempt.phase.phase_type is PhaseType.CONTINUOUS
+    ]
     lead_s = WAKE_S + max(
-        (2 * BLOCK_S + each.interval_s for each in ticks if each.interval_s <= FAST_TICK_S), default=0
+        (2 * BLOCK_S + ticks.interval_s for ticks in streams if ticks.interval_s <= FAST_TICK_S), default=0
     )
     is_unfinished = situation.is_awaited or any(not attempt.phase.is_stream for attempt in attempts)
     if now < situation.woke_at + lead_s or calm_s < (PATIENCE_S if is_unfinished else SETTLE_S):
@@ -58,7 +61,7 @@ def count_skippable_blocks(situation: Situation) -> int:
         *(time for attempt in attempts for time in _find_due_times(attempt, now, situation.is_awaited)),
     ]
     wake_at = (
-        _align_with_slow_ticks(min(time for time in moments if time > now - SETTLE_S), now, ticks) - lead_s
+        _align_with_slow_ticks(min(time for time in moments if time > now - SETTLE_S), now, streams) - lead_s
     )
     blocks = int(wake_at - now) // BLOCK_S
     return blocks if blocks * BLOCK_S > WAKE_S else 0

@@ -19,7 +19,8 @@ def reduce_failure(failure: Failure, replay: Replay) -> Failure:
     """Return a failure of the same kind, from which no single candidate's episodes or faults can be removed."""
     if isinstance(failure.kind, str) and failure.kind in IRREDUCIBLE:
         return failure
-    budget, tried = MAX_REPLAYED_EPISODES, [list(failure.episodes)]
+    budget = MAX_REPLAYED_EPISODES
+    tried = [list(failure.episodes)]
     while True:
         for candidate in _find_candidates(failure.episodes):
             if candidate in tried or len(candidate) >= budget:

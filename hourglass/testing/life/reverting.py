@@ -7,11 +7,26 @@ from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
-PUSH1, PUSH2, PUSH20 = "60", "61", "73"
+PUSH1 = "60"
+PUSH2 = "61"
+PUSH20 = "73"
 ZERO = PUSH1 + "00"
-CALLER, ORIGIN, EQ, OR, AND = "33", "32", "14", "17", "16"
-CALLDATASIZE, CALLDATACOPY, RETURNDATASIZE, RETURNDATACOPY = "36", "37", "3d", "3e"
-GAS, DELEGATECALL, ISZERO, JUMPI, JUMPDEST, RETURN, REVERT = "5a", "f4", "15", "57", "5b", "f3", "fd"
+CALLER = "33"
+ORIGIN = "32"
+EQ = "14"
+OR = "17"
+AND = "16"
+CALLDATASIZE = "36"
+CALLDATACOPY = "37"
+RETURNDATASIZE = "3d"
+RETURNDATACOPY = "3e"
+GAS = "5a"
+DELEGATECALL = "f4"
+ISZERO = "15"
+JUMPI = "57"
+JUMPDEST = "5b"
+RETURN = "f3"
+REVERT = "fd"
 
 
 @asynccontextmanager

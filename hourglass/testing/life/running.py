@@ -84,9 +84,8 @@ class _Run:
                 try:
                     await world.deploy()
                     await world.launch()
-                except (
-                    Exception
-                ) as error:  # An ExceptionGroup would hide it from the author's `pytest.raises`.
+                except Exception as error:
+                    # An ExceptionGroup would hide the error from the author's `pytest.raises`.
                     launch_error = error
                 else:
                     world.spawn(self._show_progress(world))
@@ -94,7 +93,8 @@ class _Run:
         raise launch_error
 
     async def _play(self, world: World) -> Report | Failure:
-        script, player = self.script, Player(world, self.script.invariant)
+        script = self.script
+        player = Player(world, self.script.invariant)
         world.apis.mock = None if script.api is None else partial(script.api, player.life)
         kinds = [name for name, kind in KINDS.items() if kind.concerns(self.setting.project)]
         planner = Planner(script.stories, kinds, Random(script.seed))
@@ -124,7 +124,8 @@ class _Run:
             self.show_time(loop_time())
 
     def _hear(self, line: MutableMapping[str, Any]) -> None:
-        node, text = line.get("node", "a command"), line["event"]
+        node = line.get("node", "a command")
+        text = line["event"]
         if "exception" in line:
             detail = f"{node} has an internal error, which is a bug of Hourglass: {text}\n{line['exception']}"
             self._crash = self._crash or CheckError("crash", detail)

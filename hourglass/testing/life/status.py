@@ -58,7 +58,8 @@ class Status:
 
     async def read(self) -> list[ServiceHealth]:
         """Return the verdict on each workflow."""
-        creator, names = self.author.account.address, self.author.history.names
+        creator = self.author.account.address
+        names = self.author.history.names
         with one_reading():
             return [
                 with_names(await self.reader.read_health(creator, service), names)

@@ -21,7 +21,8 @@ class Timeline:
 
     def restart(self) -> None:
         """Forget every step, and count the time from now."""
-        self.began_at, self._count = loop_time(), 0
+        self.began_at = loop_time()
+        self._count = 0
         self._lines.clear()
         self._topics.clear()
 

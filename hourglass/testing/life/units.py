@@ -3,8 +3,11 @@
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.phase_arguments import Duration
 
-MINUTE, HOUR, DAY = 60, 3_600, 86_400
-GWEI, ETHER = 10**9, 10**18
+MINUTE = 60
+HOUR = 3_600
+DAY = 86_400
+GWEI = 10**9
+ETHER = 10**18
 BLOCK_S = 12
 EPOCH = 1_799_020_800
 """The Unix time of every life's first block: a Monday at 00:00 UTC. It is fixed, so that a seed repeats a life."""
@@ -21,7 +24,8 @@ def parse_seconds(duration: Duration, name: str) -> int:
 
 def format_span(seconds: float) -> str:
     """Return a length of time as an author writes it, such as "1h30m", rounded to whole seconds."""
-    left, text = round(seconds), ""
+    left = round(seconds)
+    text = ""
     for size, unit in UNITS:
         count, left = divmod(left, size)
         text += f"{count}{unit}" if count else ""

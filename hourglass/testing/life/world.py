@@ -41,7 +41,8 @@ from hourglass.testing.mock_http import MockSecret, mock_egress
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.identifiers import Address
 
-AUTHOR_URL, NEIGHBOUR_URL = "http://author.example", "http://neighbour.example"
+AUTHOR_URL = "http://author.example"
+NEIGHBOUR_URL = "http://neighbour.example"
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +139,8 @@ class World:
 
     async def launch(self) -> None:
         """Start the nodes, and publish the project."""
-        project, history = self.setting.project, self.history
+        project = self.setting.project
+        history = self.history
         folder = project.mirror(self.stage.folder / "project", self.contracts)
         history.names = CallNames.of_loaded(folder, LOCAL_CHAIN)
         payer = replace(
@@ -157,7 +159,12 @@ class World:
             history.names,
             contracts={**history.names.contracts, **{feed: name for name, feed in feeds.items()}},
         )
-        streams = (phase for each in project.definitions.values() for phase in each.phases if phase.is_stream)
+        streams = (
+            phase
+            for definition in project.definitions.values()
+            for phase in definition.phases
+            if phase.is_stream
+        )
         history.stream_consumers = {
             *feeds.values(),
             *(phase.consumer.account for phase in streams if phase.consumer),

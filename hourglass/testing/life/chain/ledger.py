@@ -130,7 +130,8 @@ class Ledger:
         return int(self.evm.request("txpool_status")["pending"], 16)
 
     def _submit_unsigned(self) -> dict[str, _Unsigned]:
-        waiting, self._unsigned = self._unsigned, []
+        waiting = self._unsigned
+        self._unsigned = []
         sent = {}
         most_wei = self.blocks.base_fee_of(self.blocks.head + 1) + TIP_WEI
         fees = {"maxFeePerGas": hex(most_wei), "maxPriorityFeePerGas": hex(TIP_WEI)}
@@ -167,7 +168,8 @@ class Ledger:
         self.evm.request("anvil_dropAllTransactions")
         self.evm.request("evm_revert", orphan.snapshot)
         self.blocks.empty_head()
-        self._orphan, self._evm_head = None, -1
+        self._orphan = None
+        self._evm_head = -1
         self._unsigned[:0] = orphan.unsigned
         for raw in filter(None, (*orphan.signed, *later)):
             try:

@@ -66,7 +66,8 @@ class Reads:
 
     def _ask(self, method: str, *parameters: Any) -> Any:
         if self._version != self.ledger.version:
-            self._answers, self._version = {}, self.ledger.version
+            self._answers = {}
+            self._version = self.ledger.version
         key = json.dumps([method, parameters])
         if key not in self._answers:
             try:
@@ -118,7 +119,8 @@ class Reads:
         return self._ask("eth_getLogs", filters | {"fromBlock": hex(mined[0]), "toBlock": hex(mined[-1])})
 
     def _read_state(self, method: str, parameters: list[Any], head: int) -> Any:
-        position, blocks = BLOCK_PARAMETER[method], self.ledger.blocks
+        position = BLOCK_PARAMETER[method]
+        blocks = self.ledger.blocks
         block = parameters[position] if len(parameters) > position else "latest"
         if block == "pending" and head == blocks.head:
             self.ledger.catch_up()
@@ -131,7 +133,8 @@ class Reads:
         # Anvil stores a state under the parent of the block that changes it.
         changed_in = blocks.next_mined_after(number)
         state = "latest" if changed_in is None else hex(changed_in - 1)
-        before, after = parameters[:position], parameters[position + 1 :]
+        before = parameters[:position]
+        after = parameters[position + 1 :]
         if method != "eth_call":
             return self._ask(method, *before, state, *after)
         environment = {
