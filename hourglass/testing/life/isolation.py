@@ -1,4 +1,4 @@
-"""Keeps the real clock, the user's cache and the nodes' logs out of a life, so that a seed repeats it."""
+"""Keeps the real clock, the user's cache, the disk's speed and the nodes' logs out of a life."""
 
 import logging
 import os
@@ -27,6 +27,9 @@ def isolated(clock: Callable[[], float], cache: Path, seed: int, hear: LogListen
         # A throttle sleeps for as long as it has computed, so a life would depend on the machine's speed.
         "hourglass.monitoring.event_loop.MIN_SLICE_S": inf,
         "hourglass.testing.fakes.bus.RECONNECT_S": BUS_POLL_S,
+        # No disk loses its power here, and flushing the journals would take half of a life's time.
+        "agent.journal.sqlite.SQLITE_PRAGMAS": ("PRAGMA synchronous = OFF",),
+        "agent.journal.sqlite.sync_data": lambda _descriptor: None,
     }
     with ExitStack() as stack:
         for target, value in replacements.items():
