@@ -1,15 +1,18 @@
-"""Runs a template, as its guide sets it up, through a seeded life of ordinary events, and judges only the effects.
+"""Runs services through ordinary events on production nodes, and judges only the effects. Every party is honest.
 
-Five production agents and two aggregators run on the simulator's virtual time, chain and bus. Every party is honest.
+The long lives of `python -m life` are in `real/`, and use the real contracts. Both kinds of life share the checks:
 
-    events.py     what happens, drawn from the seed      launch.py   the template and the AVS file's defaults
-    services.py   what each template owes its user       author.py   the guide's set-up, top-ups and releases
-    feed.py       a feed and its gas deposit             forwarder.py   the keeper's forwarder
-    oracle.py     the verdict on work and alerts         world.py    the clock, which `quiet.py` lets skip
-    call_events.py   needs inside faults                 tours.py    short lives with each of these events
-    target.py     the contract that is called            responders.py   timers, responses and payouts
-    claims.py     the manual's example of a branch       event_faults.py   bursts, private sending, lost events
-    bill.py, pay.py   who paid, and who was paid         status.py, money.py   whether `status` was true
+    oracle.py   the verdict on work and alerts      bill.py, pay.py   who paid, and who was paid, from `books.py`
+    alerts.py   the shipped rules                   funds.py          when money is really low
+
+The other modules run short scenarios on the in-memory chain, where a launch takes a fraction of the time:
+
+    world.py      the clock, which `quiet.py` lets skip   launch.py      the template and the AVS file's defaults
+    services.py   what each template owes its user        author.py      the guide's set-up, top-ups and releases
+    feed.py       models of a feed and its gas deposit    forwarder.py   a model of the keeper's forwarder
+    target.py     the contract that is called             responders.py  timers, responses and payouts
+    claims.py     the manual's example of a branch        status.py, money.py   whether `status` was true
+    events.py, call_events.py, event_faults.py   what happens, which `tours.py` and `episodes.py` put in order
 
 Times are seconds since the launch. docs/tested.md says what a life leaves out.
 

@@ -1,14 +1,14 @@
-"""Run seeded lives, and print each template's work and alerts. Exits with 1 if the oracle finds a fault.
+"""Run seeded lives on the real contracts, and print each one's work. Exits with 1 if a life has a fault.
 
 PYTHONPATH=tests python -m life [TEMPLATE ...] [--seed 0] [--seeds 1] [--days 90] [--tables own]
 
-Each life writes its events, blocks, alerts and the nodes' logs to build/lives/.
+Each life writes its stories, faults, transactions and alerts to build/lives/.
 """
 
 import argparse
 import gc
+import os
 import sys
-import time
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from contextlib import nullcontext
@@ -17,43 +17,18 @@ from pathlib import Path
 
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.operations.project.templates import templates
-from life.events import run_life
 from life.launch import CLAIMS
-from life.old_faults import OLD_FAULTS
-from life.services import SERVICES as TEMPLATE_SERVICES
-from life.world import OTHER_SERVICES
+from life.real.old_faults import OLD_FAULTS
+from life.real.running import run_life
+from life.real.services import SERVICES
+from life.real.tables import TABLES
 
-SERVICES = TEMPLATE_SERVICES | OTHER_SERVICES
 TRACES = Path(__file__).parents[2] / "build" / "lives"
 COLUMNS = (
-    "lives",
-    "due",
-    "on time",
-    "held up",
-    "passed",
-    "late",
-    "missed",
-    "expired",
-    "unwanted",
-    "unannounced",
-    "false alerts",
-    "false status",
-    "wrong bill",
-    "unpaid",
-)
-COLUMNS += (
-    "events",
-    "transactions",
-    "reverted",
-    "crashes",
-    "top-ups",
-    "payouts",
-    "paid gwei",
-    "old pools",
-    "old gwei",
-    "refreshes",
-    "simulated s",
-    "CPU s",
+    *("lives", "stories", "faults", "due", "on time", "held up", "retried"),
+    *("failed", "late", "unannounced", "false alerts", "wrong bill", "unpaid"),
+    *("transactions", "reverted", "top-ups", "payouts", "paid gwei", "old pools", "old gwei", "refreshes"),
+    *("simulated s", "CPU s"),
 )
 
 
@@ -62,21 +37,21 @@ def write(line):
     sys.stdout.flush()
 
 
+def read_cpu_s():
+    """Return the CPU time of this process, and of the anvils that it has stopped."""
+    times = os.times()
+    return times.user + times.system + times.children_user + times.children_system
+
+
 def run(template, seed, options):
     gc.set_threshold(*GC_THRESHOLDS)
-    began = time.process_time()
+    began = read_cpu_s()
     with (
         OLD_FAULTS.get(options.put_back, nullcontext)(),
-        (TRACES / f"{template}-{seed}.log").open("w") as trace,
+        (TRACES / f"{template}-{seed}.log").open("w", buffering=1) as trace,
     ):
-        verdict = run_life(
-            template,
-            seed,
-            options.days,
-            trace=partial(print, file=trace),
-            has_own_tables=options.tables == "own",
-        )
-    verdict.counts.update({"lives": 1, "CPU s": round(time.process_time() - began)})
+        verdict = run_life(template, options.days, seed, options.tables, trace=partial(print, file=trace))
+    verdict.counts.update({"lives": 1, "CPU s": round(read_cpu_s() - began)})
     return template, seed, verdict
 
 
@@ -88,9 +63,9 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1, help="the number of lives of each template")
     parser.add_argument("--days", type=float, default=90)
-    parser.add_argument("--tables", choices=("own", "eigenlayer"), default="own")
+    parser.add_argument("--tables", choices=TABLES, default="own")
     parser.add_argument("--jobs", type=int, help="the number of processes; by default one per core")
-    parser.add_argument("--put-back", choices=OLD_FAULTS, help="run with a fault of release 0.7.0")
+    parser.add_argument("--put-back", choices=OLD_FAULTS, help="run with a planted fault")
     options = parser.parse_args()
     if unknown := set(options.templates) - SERVICES.keys():
         parser.error(f"there is no template {min(unknown)}; choose from {', '.join(SERVICES)}")

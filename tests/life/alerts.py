@@ -58,13 +58,14 @@ class Alerts:
         return any(alert.fired_at is None for group in groups for alert in group.alerts.values())
 
     async def evaluate(self, machines):
-        await asyncio.gather(*(self._evaluate(machine) for machine in machines if not machine.is_retired))
+        """`machines` has the name of each machine whose owner watches it."""
+        await asyncio.gather(*(self._evaluate(machine, name) for machine, name in machines.items()))
 
-    async def _evaluate(self, machine):
+    async def _evaluate(self, machine, node):
         watch = self._watches.get(str(machine.address))
         if watch is None:
             if now() - self._down_since.setdefault(machine, now()) >= NODE_DOWN.after_s:
-                self.firings.append(Firing(now(), machine.name, "NodeDown"))
+                self.firings.append(Firing(now(), node, "NodeDown"))
             return
         self._down_since.pop(machine, None)
         await watch._evaluate()
@@ -72,4 +73,4 @@ class Alerts:
             if alert.is_firing and alert.last_true_at == watch._metrics.now:
                 name = alert.labels["alertname"].removeprefix("Hourglass")
                 reason = alert.annotations.get("reason", alert.labels.get("reason", "")).partition(":")[0]
-                self.firings.append(Firing(now(), machine.name, f"{name} {reason}".strip()))
+                self.firings.append(Firing(now(), node, f"{name} {reason}".strip()))

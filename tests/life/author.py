@@ -27,17 +27,14 @@ from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.release import with_release
 from hourglass.workflow.schedules.terms import occurrences_per_day
-from life import oracle
+from life import funds, oracle
 from life.feed import GasDeposit
 from life.forwarder import ACTION_GAS
-from life.launch import DAY, FEES, GWEI, HOUR, MINUTE
-from life.policy import POLICY
+from life.launch import DAY, GWEI, HOUR, MINUTE, TERMS
 
 ACCOUNT = derive_account("author")
 TOP_UP_DELAY_S = 12 * HOUR
 MAX_GAS_PRICE = 500 * GWEI
-SPIKE_WEI = 10 * GWEI
-TERMS = FEES.terms(derive_account("AVS").address)
 LOW_FUNDS_ALERTS = {"ScheduleRunsDry": AT_COST_VAULT, "GasDepositLow": GAS_DEPOSITS}
 
 
@@ -151,43 +148,30 @@ class Author:
         state, ledger, account = self.chain.state, self.chain.ledger, self.account
         today, base_fee = ledger.head.timestamp // DAY, ledger.base_fee_wei
         self._spent[account.day] = account.spent
-        if base_fee >= SPIKE_WEI:
+        if base_fee >= funds.SPIKE_WEI:
             self._spike_day = today
-        # The vault's rule for a start, as the manual states it.
-        start_gas = len(self._definition.phases) * 1_000_000 + 750_000
-        lock = TERMS.most_fees(self._definition) + start_gas * min(
-            2 * base_fee + GWEI, TERMS.max_gas_price_wei
-        )
-        # The balance is low if three days like the last busy one, or a few starts now, would leave half of a top-up.
+        start_gas = funds.find_start_gas(self._definition)
+        lock = funds.find_lock_wei(self._definition, base_fee)
         recent = max(self._spent.get(today - back, 0) for back in range(3))
-        if account.balance - 3 * max(recent, lock) < self.split.balance.deposit // 2:
-            yield oracle.DEPOSIT_LOW
-        # Skips leave out most of a timer's starts, so the recent spending understates three days of a spike.
-        if base_fee >= SPIKE_WEI and account.balance < 3 * self._timed_starts_per_day * lock // 2:
-            yield oracle.DEPOSIT_LOW
+        yield from funds.find_balance_causes(
+            account.balance, self.split.balance.deposit, recent, lock, base_fee, self._timed_starts_per_day
+        )
         is_short = account.balance < lock or account.budget_left(today) < start_gas * (base_fee + 3 * GWEI)
         # The whole budget must also cover the locks of all running executions.
         is_short |= bool(account.running) and account.running + lock > account.budget
         if self.world.neighbour and self.world.neighbour.noisy_day == today:
             is_short = account.balance < lock
             yield oracle.NEIGHBOUR_NOISY
-        if account.balance < lock // 2:
-            yield oracle.NEARLY_DRY
         if is_short and self.may_lack_funds:
             yield oracle.FUNDS_SPENT
         if base_fee + refunded_tip(base_fee) >= MAX_GAS_PRICE:
             yield oracle.GAS_AT_LIMIT
-        if POLICY in state.models and 0 < state.models[POLICY].admitted_at <= ledger.head.timestamp:
-            yield oracle.UPGRADE_UNFINISHED
-        if base_fee > TERMS.max_gas_price_wei:
-            yield oracle.GAS_ABOVE_CAP
         gas = state.models.get(GAS_DEPOSITS)
         if gas:
             # A crash also draws on the reserve, and still counts in the forecast after midnight.
             busiest = max(gas.paid_on(today), gas.paid_on(today - 1))
-            # A keeper's deposit is little more than its daily limit, below which one expensive day can empty it.
             limit = gas.per_day * (self.world.service.forwarder is not None)
-            if gas.unreserved < max((self.split.gas.deposit - gas.reserve) // 2, 3 * busiest, limit):
+            if funds.is_gas_deposit_low(gas.unreserved, self.split.gas.deposit - gas.reserve, busiest, limit):
                 yield oracle.DEPOSIT_LOW
 
     async def _top_up_later(self, account, time):

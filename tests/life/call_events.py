@@ -2,7 +2,6 @@
 
 import asyncio
 from contextlib import contextmanager
-from dataclasses import replace
 from itertools import count
 from random import Random
 
@@ -15,7 +14,6 @@ from life.chain import now
 from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
 from life.neighbour import Neighbour
 from life.oracle import deadline_of
-from life.policy import DELAY_S, POLICY, SUCCESSOR, Policy
 from life.responders import TIMER_S
 
 BURST = 32
@@ -342,21 +340,6 @@ async def schedule_is_paused(world, random):
         await need(world, random)
         world.author.set_paused(False)
     await settle(world)
-
-
-async def upgrade_is_left_unfinished(world, random):
-    """The author proposes a release, and returns only after `status` has warned for a day."""
-    chain, forwarder = world.chain, world.service.forwarder
-    model, admitted_at = chain.state.models[forwarder], chain.epoch + chain.next_slot + DELAY_S
-    guarded = replace(model, identity=model.identity | {"policy": POLICY})
-    chain.set_models({forwarder: guarded, POLICY: Policy(world.author, admitted_at)})
-    chain.emit(POLICY, "DefinitionProposed(bytes32 indexed, uint64)", SUCCESSOR, admitted_at)
-    await world.sleep(DELAY_S + HOUR)
-    await serve(world, random)
-    await world.sleep(DAY)
-    chain.set_models({POLICY: Policy(world.author)})
-    await world.author.publish()
-    await serve(world, random)
 
 
 async def week_is_steady(world, random):

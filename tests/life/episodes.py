@@ -20,6 +20,7 @@ from life.call_events import (
 from life.chain import now
 from life.events import base_fee
 from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
+from life.memory_books import read_books
 from life.scenarios import providers_down
 
 HEALTHY, AT_RISK, UNHEALTHY = ServiceState.HEALTHY, ServiceState.AT_RISK, ServiceState.UNHEALTHY
@@ -49,7 +50,7 @@ def expect_alert(world, name, is_firing=True):
 
 
 def amounts_of(world, event, field):
-    return [each.fields[field] for each in bill.Books(world).entries if each.name == event]
+    return [each.fields[field] for each in read_books(world).entries_named(event)]
 
 
 async def restart_aggregators(world):
@@ -448,7 +449,7 @@ async def absence_outlasts_restarts_and_a_seal(world, random):
             await world.until((due_hour + hours - 1) * HOUR - world.chain.epoch)
             world.wake_at((due_hour + hours) * HOUR - world.chain.epoch)
         await world.sleep(4 * DAY)
-    sent = [type(each.call).__name__ for _, each, _ in bill.Books(world).sent]
+    sent = [transaction.kind for transaction in read_books(world).sent]
     require(world, {"SealPool", "PayOut", "ForfeitShares"} <= set(sent), f"only {set(sent)} were sent")
     paid = [world.chain.state.at_cost.sent.get(each.address, 0) for each in world.operators]
     require(world, paid[0] == paid[1] == paid[2] > 1.2 * paid[3] > 0, f"the operators got {paid}")

@@ -14,6 +14,7 @@ from support.guides.pages import uncomment_funding
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.cli.avs.init import STALENESS
+from hourglass.devtools.simulator.network import derive_account
 from hourglass.operations.feeds.bounds import parse_bound_options
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.project.funding_settings import FundingConfig
@@ -33,6 +34,7 @@ OPERATORS, AGGREGATORS = 5, 2
 STAKE = 50 * ETHER
 OPERATOR_SET = OperatorSetId(Address(b"\xbb" * 20), 1)
 FEES = FeesConfig.model_validate(DEFAULT_FEES)
+TERMS = FEES.terms(derive_account("AVS").address)
 STALENESS_S = whole_seconds(re.search(r"max_staleness_s: (\w+)", STALENESS)[1])
 """The life of EigenLayer's tables."""
 UNTIL_KEEPER = "until-keeper"
@@ -106,10 +108,7 @@ def load_template(name: str, file: str = "workflow.py", edit: tuple = ()) -> Pro
     contracts, feeds = {}, {}
     for key, (contract, arguments) in entries.items():
         contracts[key] = contract, *arguments
-        if contract == "KeyedFeed":
-            source, limits, _, bounds, *_ = arguments
-            feeds[key] = None, source[-1], *limits, *bounds[:4]
-        elif contract == "StreamForwarder":
+        if contract == "StreamForwarder":
             source, limits, _, max_age_s, _ = arguments
             feeds[key] = placeholder_address(key), source[-1], *limits, max_age_s, 0, 0, 0
     for key, feed in resolved.config.feeds.items():

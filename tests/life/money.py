@@ -6,9 +6,9 @@ from math import inf
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.workflow.schedules.runway import MAX_FORECAST_DAYS
 from hourglass.workflow.streams.series import interval_of
-from life.author import ACCOUNT, TERMS
+from life.author import ACCOUNT
 from life.chain import now
-from life.launch import DAY
+from life.launch import DAY, TERMS
 
 EARLIEST, LATEST = 0.8, 1.1
 """A forecast's bounds, as multiples of the time for which the money lasts at a steady pace. It should err early."""

@@ -11,7 +11,7 @@
 9. Aggregators refresh the AVS's own table within minutes of a cause (`tables.py`).
 
 One loss is a stated limit with EigenLayer's tables, and is counted as "expired": an event that a missed table delays
-for more than a day, unless its workflow owes calls. `status` must show it until the author dismisses it.
+for more than a day, unless its workflow owes calls.
 """
 
 import re
@@ -75,8 +75,11 @@ NODE_DOWN = Cause("a node is down", "NodeDown", ABSENCE)
 ENDPOINT_DOWN = Cause(
     "an endpoint is down",
     "NodeNotReady chain_unreachable",
-    f"ChainLags|FeedStands|ScheduleStands chain_unreachable|{STALL}",
+    f"ChainLags|FeedAuditIncomplete|FeedStands|ScheduleStands chain_unreachable|{STALL}",
 )
+PHASES_MISSED = Cause("no phase has had a result since an endpoint was down", None, ENDPOINT_DOWN.named_by)
+"""An agent that has missed three phases in a row is not ready until it signs one."""
+TICKS_UNSEEN = Cause("an aggregator may have missed a tick", None, "FeedValueUnverified", linger_s=HOUR)
 BUS_DOWN = Cause(
     "the bus is down",
     "NodeNotReady bus_unreachable",
@@ -129,7 +132,7 @@ TABLE_TOO_OLD = Cause(
     is_obstacle=True,
     is_foreseeable=True,
     codes="table_overdue table_stale",
-    side_codes=NO_START_CODES,
+    side_codes=f"event_too_old {NO_START_CODES}",
     shown_within_s=SHOWN_S,
 )
 LOW_CODES = "schedule_runs_dry feed_unpaid balance_spent"
@@ -185,18 +188,8 @@ HANDLER_GAVE_UP = Cause(
     is_in_target=True,
     is_one_event=True,
 )
-EVENT_EXPIRED = replace(
-    HANDLER_GAVE_UP,
-    name="a missed table has cost an event",
-    symptoms="EventAbandoned",
-    codes="event_too_old",
-    shown_within_s=inf,
-)
 STARTER_UNTRUSTED = Cause(
     "the author does not trust the schedule", None, is_obstacle=True, codes="start_unauthorized"
-)
-UPGRADE_UNFINISHED = Cause(
-    "the policy will retire the running version", None, codes="version_not_trusted", shown_within_s=MINUTE
 )
 GAS_SPIKE = Cause("gas is expensive", None)
 ENDPOINT_LAGS = Cause("an endpoint lags", None)

@@ -9,13 +9,13 @@ from math import inf
 
 from hourglass.testing.fakes.chain.schedule_state import TimedScheduleState
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.schedules.terms import Overlap
 from hourglass.workflow.streams.series import tick_schedule_of
-from life import pay
+from life import memory_books
 from life.chain import now
 from life.launch import BLOCK_S, HOUR, MINUTE
 from life.oracle import NOTICE_S, RESUME_S, TABLE_TOO_OLD, deadline_of
+from life.skipped_ticks import count_ticks
 
 WAKE_S = 2 * BLOCK_S
 """The time that nodes get to catch up after a skip. Alerts are not evaluated meanwhile."""
@@ -133,7 +133,7 @@ def _due_times(world):
     yield world.chain.table.reference_timestamp + world.tables.usable_age_s
     # Nodes wake after a refresh has become due, so that their first poll finds it.
     yield from (due_at + WAKE_S + BLOCK_S for due_at in world.tables.due_times())
-    yield from pay.due_times(state)
+    yield from memory_books.due_times(state)
     for escrow in state.at_cost.escrows.values():
         # A backup's turn for a recount comes after the leader's.
         for ended_at in filter(None, (*escrow.result_times.values(), escrow.ended_at)):
@@ -156,27 +156,9 @@ def _due_times(world):
 
 
 def count_skipped_ticks(world, seconds):
-    """Let the operators count the ticks that a running stream would have had, so that its author pays for them."""
-    time = world.chain.epoch + now()
     running = {
         phase.started.execution_id: ticks for _, phase, ticks in _open_phases(world.chain.state) if ticks
     }
-    for operator in world.operators:
-        if (node := operator.node) is None:
-            continue
-        for slot, count in node.io._stream_counts.items():
-            ticks, latest = running.get(slot.execution_id), count.latest_tick
-            if not ticks:
-                continue
-            if is_current := time - ticks.due_time(latest) <= ticks.interval_s + MINUTE:
-                last = ticks.tick_at(time + seconds - MINUTE) - 1
-                if last > latest:
-                    count.add(Tick(last), count.before(Tick(latest + 1)) + last - latest)
-            # After an outage, a slow stream's next tick falls into the skip.
-            would_resume = ticks.interval_s > RESUME_S and operator.is_online and not _is_blocked(world)
-            if (own := node.io.missed_ticks._find(slot)) is None:
-                continue
-            # A renewed stream has no quorum, but its remaining operators keep observing it until its timeout.
-            is_observing = time - ticks.due_time(max(own.observed, default=0)) <= ticks.interval_s + BLOCK_S
-            if is_current or would_resume or is_observing:
-                own.first_tick = ticks.tick_at(time + seconds + BLOCK_S)
+    for operator in (operator for operator in world.operators if operator.node is not None):
+        can_work = operator.is_online and not _is_blocked(world)
+        count_ticks(operator.node, running, world.chain.epoch + now(), seconds, can_work)

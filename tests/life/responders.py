@@ -55,7 +55,7 @@ class Responder(ConsumerService):
     workflow: Workflow
     terms: ForwarderTerms
     funding = FundingConfig(deposit="2 ether", per_day="1 ether")
-    action, within_s, busy_day, has_empty_results, events = "a pause", 2 * MINUTE, 4, True, 0
+    action, within_s, has_empty_results, events = "a pause", 2 * MINUTE, True, 0
 
     def load_project(self):
         return Project(None, self.workflow, {}, {}, self.funding)
@@ -198,7 +198,7 @@ class DepegGuard(Guard):
 class Payer(Responder):
     """Every event is owed one payout, and most have the same amount as another."""
 
-    workflow, terms, busy_day, owes_calls = payer, ForwarderTerms(False, 0), 8, True
+    workflow, terms, owes_calls = payer, ForwarderTerms(False, 0), True
 
     def demand(self, random, amount=None):
         amount = amount or random.choice((1, 2))

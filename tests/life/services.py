@@ -2,8 +2,8 @@
 
 import asyncio
 from abc import ABC, abstractmethod
-from contextlib import nullcontext, suppress
-from dataclasses import dataclass, field, replace
+from contextlib import nullcontext
+from dataclasses import dataclass, field
 from itertools import count
 from math import ceil, inf
 from unittest.mock import patch
@@ -13,14 +13,10 @@ import httpx
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
-from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.common.keccak import keccak
-from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
-from hourglass.extensions.delivery.contracts.stream_feed import prices_in
 from hourglass.project.contract_addresses import placeholder_address
-from hourglass.testing.fakes.chain.at_cost.state import RESULT_GAS, START_GAS
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderTerms, MemoryConsumer
 from hourglass.testing.fakes.chain.delivery_rules import DeliveriesReverted
 from hourglass.workflow.encoding import abi
@@ -29,7 +25,6 @@ from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.schedules.terms import occurrences_per_day
 from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.actions import decode_action, decode_calls
-from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 from life import oracle
 from life.author import ACCOUNT
 from life.chain import now
@@ -53,8 +48,6 @@ class Service:
     template: tuple
     within_s = 5 * MINUTE
     """The stated time from work that is due to its effect."""
-    busy_day = 24
-    """The demands on a busy day."""
     is_thinned = False
     """True if the schedule's occurrences are too many to simulate them all."""
     backed_off_by = ()
@@ -97,9 +90,6 @@ class Service:
     def on_block(self, block):
         """Record the effects in a block that stays on the chain."""
 
-    def on_value(self, value):
-        """Record a stream value that an aggregator serves."""
-
     def on_skip(self, start, end):
         """Account for a skipped stretch."""
 
@@ -127,47 +117,6 @@ class Service:
     def finish(self, work, time):
         work.done_at = time
         self.world.log(f"done after {time - work.due_at:.0f} s: {work.what}")
-
-
-class Blank(Service):
-    template, within_s, is_thinned = ("blank",), 3 * MINUTE, True
-
-    def __init__(self, world):
-        super().__init__(world)
-        self._occurrence = None
-
-    def on_block(self, block):
-        time = self.chain.time_of(block)
-        if any(isinstance(logged.event, PhaseCompleted) for logged in block.events):
-            for work in self.outstanding:
-                self.finish(work, time)
-        for schedule in block.state.schedules.values():
-            terms = schedule.kind.schedule
-            occurrence = (block.header.timestamp - terms.first_at) // terms.interval_s
-            if occurrence >= 0 and occurrence != self._occurrence and not self.outstanding:
-                self.works.append(Work("a result", time, retry_s=terms.interval_s))
-            self._occurrence = occurrence
-
-    def on_skip(self, start, end):
-        """Charge the author for the occurrences that a working service would have started."""
-        if self.outstanding or not self.chain.state.schedules or oracle.TABLE_TOO_OLD in self.world.current:
-            return
-        state, epoch, base_fee = self.chain.state, self.chain.epoch, self.chain.ledger.base_fee_wei
-        ((address, stored),) = state.schedules.items()
-        vault, start_wei = state.at_cost, START_GAS * (base_fee + refunded_tip(base_fee))
-        cost = start_wei + RESULT_GAS * (base_fee + refunded_tip(base_fee)) + MARGIN_GAS * base_fee
-        cost += vault.terms[-1].most_fees(self.project.workflow.compile())
-        account, interval_s = vault.account(stored.owner), stored.kind.schedule.interval_s
-        for time in range(stored.kind.next_at, epoch + int(end) - interval_s, interval_s):
-            if time // DAY != stored.spent_on:
-                before = stored.spent_on, stored.spent_wei
-                stored = replace(stored, spent_on=time // DAY, spent_wei=0, spent_before=before)
-            if cost <= min(account.balance, account.budget_left(time // DAY)):
-                spent = account.spent_on(time // DAY) + cost
-                account = replace(account, balance=account.balance - cost, spent=spent, day=time // DAY)
-                stored = replace(stored, spent_wei=stored.spent_wei + start_wei)
-        vault = replace(vault, accounts={**vault.accounts, stored.owner: account})
-        self.chain.change_state(schedules={address: stored}, at_cost=vault)
 
 
 class ConsumerService(Service, ABC):
@@ -339,7 +288,7 @@ class Monitor(Watcher):
     five minutes after the first alarm, so that the backoff is judged from then on.
     """
 
-    template, action, within_s, busy_day = ("security-monitor",), "a pause", 3 * MINUTE, 3
+    template, action, within_s = ("security-monitor",), "a pause", 3 * MINUTE
     flaps_until = new_alarms = 0
     FLAPPING_S = 5 * MINUTE
 
@@ -383,41 +332,10 @@ class Monitor(Watcher):
         return {self.code.VAULT: {"paused()(bool)": False, "owed()(uint256)": 10**20, "balance": balance}}
 
 
-class Treasury(Watcher):
-    """One move is always ahead: when the checkpoint is too old, or sooner if another vault begins to earn more."""
-
-    template, action, within_s, busy_day = ("yield",), "a move", HOUR + 5 * MINUTE, 2
-
-    def __init__(self, world):
-        super().__init__(world)
-        self._checkpoints, self._better_since = [0], inf
-        self.add_work(self.action, self.code.MAX_PERIOD_S)
-
-    def demand(self, random):
-        work, self._better_since = self.works[-1], min(self._better_since, self.chain.next_slot)
-        work.due_at = min(
-            work.due_at, max(self._better_since, self._checkpoints[-1] + self.code.MIN_PERIOD_S)
-        )
-        self.world.wake_at(work.due_at)
-
-    def finish(self, work, time):
-        super().finish(work, time)
-        self._checkpoints.append(time)
-        self._better_since = inf
-        self.add_work(self.action, time + self.code.MAX_PERIOD_S)
-
-    def contracts_at(self, block):
-        code, time = self.code, self.chain.time_of(block)
-        checkpoint = self.chain.epoch + max((each for each in self._checkpoints if each <= time), default=0)
-        prices = [101, 105 if time >= self._better_since or time in self._feigned else 101]
-        views = {code.CHECKPOINT: (checkpoint, [100, 100]), code.SHARE_PRICES: prices, "main()(uint256)": 0}
-        return {code.TREASURY: views}
-
-
 class Governance(ConsumerService):
     """Votes last one to six days, and up to two that will pass run at once. Every fourth proposal is voted down."""
 
-    template, busy_day, takes_old_results = ("governance",), 2, True
+    template, takes_old_results = ("governance",), True
     within_s = 15 * MINUTE
     proposals = 0
 
@@ -484,7 +402,7 @@ class Governance(ConsumerService):
 class FraudDesk(ConsumerService):
     """Every third user of the mixer is innocent."""
 
-    template, busy_day, takes_old_results = ("fraud-desk",), 8, True
+    template, takes_old_results = ("fraud-desk",), True
     suspects = 0
 
     def most_starts(self, seconds):
@@ -509,26 +427,26 @@ class FraudDesk(ConsumerService):
         return {self.code.TOKEN: {"balanceOf(address)(uint256)": 100, "isFrozen(address)(bool)": True}}
 
 
-class PriceService(Service):
+class PriceOracle(Service):
     """Work is due whenever readers would get a price that is wrong or too old."""
 
-    within_s = 2 * MINUTE
-    feed_name: str
-    max_age_s: int
+    template, within_s, max_age_s = ("price-oracle",), 2 * MINUTE, HOUR
+    has_paid_feed, crashed_at, _stored, _follow_ups = True, -inf, (0, 0), 0
 
     def __init__(self, world):
         super().__init__(world)
-        self.dollars, self.source_delays_s = 100_000, {}
-        self.feed = Feed(*self.project.feeds[self.feed_name])
+        self.dollars = 100_000
+        self.feed = Feed(*self.project.feeds["Feed"])
+        self.chain.set_models({self.feed.address: self.feed})
 
     def sharing_fetches(self):
-        """Fetch each price from a punctual source only once. HTTP would take a quarter of a life's CPU time."""
+        """Fetch each price only once. HTTP would take a quarter of a life's CPU time."""
         namespace, known = self.code.my_price.__globals__, {}
         fetch = namespace["fetch_price"]
 
         async def fetch_once(ctx, host, *arguments):
             dollars = self.dollars
-            if dollars in known and host not in self.source_delays_s:
+            if dollars in known:
                 return await asyncio.sleep(SOURCE_S, known[dollars])
             price = await fetch(ctx, host, *arguments)
             return known.setdefault(price, price)
@@ -536,10 +454,7 @@ class PriceService(Service):
         return patch.dict(namespace, fetch_price=fetch_once)
 
     async def serve_http(self, request):
-        delay_s = self.source_delays_s.get(request.url.host, SOURCE_S)
-        if delay_s is None:
-            return httpx.Response(404)
-        await asyncio.sleep(delay_s)
+        await asyncio.sleep(SOURCE_S)
         return httpx.Response(200, json={"price": self.dollars})
 
     def demand(self, random):
@@ -558,10 +473,6 @@ class PriceService(Service):
     def true_price(self):
         return self.dollars * 10 ** self.project.workflow.phases[0].decimals
 
-    def causes(self):
-        if list(self.source_delays_s.values()).count(None) > 1:
-            yield oracle.SOURCES_DOWN
-
     def compare(self, price, signed_at, block):
         time, wanted = self.chain.time_of(block), self.true_price
         if abs(price - wanted) * 200 < price and block.header.timestamp - signed_at <= self.max_age_s:
@@ -571,15 +482,6 @@ class PriceService(Service):
             self.works.append(
                 Work(CURRENT_PRICE, time, is_hidden=block.header.timestamp - signed_at <= self.max_age_s)
             )
-
-
-class PriceOracle(PriceService):
-    template, feed_name, max_age_s = ("price-oracle",), "Feed", HOUR
-    has_paid_feed, crashed_at, _stored, _follow_ups = True, -inf, (0, 0), 0
-
-    def __init__(self, world):
-        super().__init__(world)
-        self.chain.set_models({self.feed.address: self.feed})
 
     def crash(self):
         """Halve the price. Neither the gas price nor the deposit's limits excuse a late halt or recovery."""
@@ -625,7 +527,6 @@ class PriceOracle(PriceService):
         self.chain.set_models({GAS_DEPOSITS: deposit})
 
     def causes(self):
-        yield from super().causes()
         feed, time = self.chain.state.models[self.feed.address], self.chain.ledger.head.timestamp
         if (deposit := self.chain.state.models.get(GAS_DEPOSITS)) is None:
             return
@@ -646,35 +547,11 @@ class PriceOracle(PriceService):
                 yield oracle.GAS_UNPAID
 
 
-class Markets(PriceService):
-    """Traders fetch proofs from an aggregator and submit them to the keyed feed themselves."""
-
-    template, feed_name, max_age_s = ("price-oracle", "markets.py"), "MarketFeed", 30
-    _latest = None
-
-    def on_value(self, value):
-        self._latest = value
-
-    def on_block(self, block):
-        price = signed_at = 0
-        if self._latest is not None and self._latest.is_keyed:
-            proof = self._latest.proof.with_keys(parse_chosen_keys(self.code.MARKETS))
-            prices = [each.price for each in prices_in(proof).values()]
-            with suppress(RevertedError):
-                self.feed.verify(block.state, proof, block.header.timestamp)
-                if len(prices) == len(self.code.MARKETS):
-                    price, signed_at = min(prices), proof.signed.time
-        self.compare(price, signed_at, block)
-
-
 SERVICES = {
-    "blank": Blank,
     "keeper": Keeper,
     UNTIL_KEEPER: UntilKeeper,
     "security-monitor": Monitor,
-    "yield": Treasury,
     "governance": Governance,
     "fraud-desk": FraudDesk,
     "price-oracle": PriceOracle,
-    "markets": Markets,
 }

@@ -22,6 +22,17 @@ CHEAP_GAS_WEI, GAS_WAIT_S, LOW_REFRESHES = 2 * GWEI, 2 * HOUR, 5
 REFRESH_OBSTACLES = {oracle.TRANSACTIONS_LOST, oracle.AGGREGATORS_BROKE}
 
 
+def is_refresh_wanted(cause, base_fee_wei, has_waited, balance_wei, refresh_gas) -> bool:
+    """Return True if a refresh is due, and an aggregator has no reason to wait."""
+    match cause:
+        case RefreshCause.AGE:
+            return base_fee_wei <= CHEAP_GAS_WEI or has_waited
+        case RefreshCause.STAKE:
+            return balance_wei >= 4 * base_fee_wei * refresh_gas
+        case _:
+            return cause is RefreshCause.ROSTER
+
+
 class TransportedTables:
     """EigenLayer's tables. A script publishes them."""
 
@@ -98,13 +109,11 @@ class OwnTables(TransportedTables):
         time, base_fee_wei = world.chain.ledger.head.timestamp, world.chain.ledger.base_fee_wei
         if REFRESH_OBSTACLES & world.current.keys() or not any(each.is_online for each in world.aggregators):
             return False
-        match find_cause(stored, time):
-            case RefreshCause.AGE:
-                return base_fee_wei <= CHEAP_GAS_WEI or time >= self.due_times()[1]
-            case RefreshCause.STAKE:
-                return self._verifier.balance_wei >= 4 * base_fee_wei * self._refresh_gas
-            case cause:
-                return cause is RefreshCause.ROSTER
+        has_waited = time >= self.due_times()[1]
+        cause = find_cause(stored, time)
+        return is_refresh_wanted(
+            cause, base_fee_wei, has_waited, self._verifier.balance_wei, self._refresh_gas
+        )
 
     def on_alert(self, firing):
         if firing.text.startswith("VerifierBalanceLow") and not self._is_topping_up:

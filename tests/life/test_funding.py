@@ -12,9 +12,8 @@ from hourglass.operations.review.forecast import forecast
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
 from life import oracle
-from life.author import TERMS
 from life.chain import now
-from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, UNTIL_KEEPER, WEEK
+from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, TERMS, UNTIL_KEEPER, WEEK
 from life.test_ordinary_events import alerts_of, count_on_time, demand, run, undone
 
 

@@ -11,15 +11,12 @@ from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.extensions.services.health import ServiceState
 from hourglass.workflow.authoring.action_streams import RESTART_EVERY
 from hourglass.workflow.durations import whole_seconds
-from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 from life.author import ACCOUNT
 from life.chain import now
 from life.events import aggregators_miss_a_refresh, crash, reboot, stake_moves
 from life.feed import UPDATE_GAS
-from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE, OPERATOR_SET, UNTIL_KEEPER, WEEK
-from life.old_faults import deposit_without_a_reserve
+from life.launch import DAY, ETHER, GWEI, HOUR, MINUTE, OPERATOR_SET, UNTIL_KEEPER, WEEK
 from life.scenarios import codes
-from life.services import HALT
 from life.world import LAUNCHED_S, run_world
 
 
@@ -92,7 +89,7 @@ def test_a_passed_proposal_is_executed_although_two_endpoints_lag():
     assert count_on_time(run("governance", script, HOUR, lag=2, operators=5)) == 1
 
 
-@pytest.mark.parametrize("template", ["blank", "fraud-desk", "keeper", UNTIL_KEEPER, "security-monitor"])
+@pytest.mark.parametrize("template", ["fraud-desk", "keeper", UNTIL_KEEPER, "security-monitor"])
 def test_keeper_acts_although_two_endpoints_lag(template):
     async def script(world):
         await world.sleep(HOUR)
@@ -100,16 +97,6 @@ def test_keeper_acts_although_two_endpoints_lag(template):
 
     world = run(template, script, HOUR + 10 * MINUTE, lag=2, operators=5)
     assert count_on_time(world) == 1
-
-
-def test_the_markets_survive_one_slow_source_of_three():
-    async def script(world):
-        world.service.source_delays_s = {"c.prices.example": 1.0}
-        await demand(world)
-
-    world = run("markets", script, 2 * BLOCK_S)
-    values = world.latest_value.proof.with_keys(parse_chosen_keys(world.service.code.MARKETS)).keyed
-    assert [each.value for each in values] == [world.service.dollars * 10**8] * 3
 
 
 def test_monitor_detects_a_shortfall_in_every_second_block():
@@ -250,17 +237,6 @@ def test_a_crash_halts_the_feed_although_its_stream_had_to_restart_during_the_sp
     world = run("price-oracle", script, DAY + 3 * MINUTE)
     assert len(world.chain.state.executions) == 2
     assert alerts_of(world) == {"FeedHalted", "ScheduleRunsDry"}
-
-
-def test_lifecycle_simulation_detects_a_halt_missed_for_lack_of_a_reserve():
-    async def script(world):
-        deposit, time = world.chain.state.models[GAS_DEPOSITS], world.chain.ledger.head.timestamp
-        spent = deposit.after_paying(deposit.relayers[0], deposit.available(time), time)
-        world.chain.set_models({GAS_DEPOSITS: spent})
-        await crash(world, Random(0))
-
-    with deposit_without_a_reserve(), pytest.raises(AssertionError, match=f"missed: {HALT}"):
-        run("price-oracle", script, 6 * BLOCK_S)
 
 
 def test_low_funds_for_gas_raise_alerts_while_the_feed_still_works():

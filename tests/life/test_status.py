@@ -14,7 +14,6 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
 from life.call_events import changed, need
 from life.chain import now
-from life.events import reboot
 from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
 from life.world import LAUNCHED_S, run_world
 
@@ -74,16 +73,6 @@ def test_a_vote_is_unhealthy_if_too_many_endpoints_have_stopped_syncing(monkeypa
         health_after("governance", script, 8 * MINUTE, operators=5).problems[0].reason
         is Reason.CHAIN_UNREACHABLE
     )
-
-
-def test_a_restarted_aggregator_does_not_hide_a_missed_hourly_tick():
-    async def script(world):
-        world.service.contracts_at = world.chain.describe_contracts = lambda _block: {}
-        await world.until(HOUR + 7 * MINUTE)
-        await reboot(world, world.aggregators[1], 20)
-        await world.sleep(90)
-
-    assert health_after("yield", script, HOUR + 7 * MINUTE).problems[0].reason is Reason.STREAM_STALLED
 
 
 def test_a_vote_that_fails_after_a_new_version_was_published_is_unhealthy():

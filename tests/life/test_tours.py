@@ -4,7 +4,6 @@ from random import Random
 
 import pytest
 
-from life import call_events, event_faults, events
 from life.episodes import EPISODES
 from life.test_ordinary_events import count_on_time, run
 from life.tours import TOURS, run_episode, run_tour
@@ -37,13 +36,6 @@ def test_a_tour_finds_no_fault(template):
 def test_a_tour_in_seeded_order_finds_no_fault(template):
     verdict = run_tour(template, seed=1)
     assert not verdict.faults, "\n".join(verdict.faults)
-
-
-def test_the_tours_have_every_event_around_a_call():
-    drawn = {event for kinds in events.FURTHER_EVENTS.values() for event in kinds}
-    toured = {event for tour in TOURS.values() for event in tour.events}
-    modules = call_events.__name__, event_faults.__name__
-    assert {event for event in drawn if event.__module__ in modules} <= toured
 
 
 def test_equal_events_of_two_transactions_in_one_block_are_both_paid():

@@ -37,7 +37,6 @@ TOURS = {
             calls.quorum_is_lost_for_days,
             calls.stream_runs_out,
             calls.aggregators_change_accounts,
-            calls.upgrade_is_left_unfinished,
             events.gas_spikes,
         ),
         operators=2,
@@ -75,6 +74,7 @@ TOURS = {
             calls.aggregators_restart_while_a_call_waits,
             calls.neighbour_spends_the_budget,
             events.block_is_orphaned,
+            events.slots_are_missed,
         ),
         shows=("passed", "held up"),
     ),
@@ -166,7 +166,7 @@ def run_in_order(template, kinds, operators, random, seed, trace):
 
     async def script(world):
         if not has_own_tables:
-            world.spawn(events.transport_tables(world, random, 2 * HOUR, delays_s=(0,)))
+            world.spawn(events.transport_tables(world, 2 * HOUR))
         await world.until(LAUNCHED_S)
         for event in kinds:
             await events.run_event(world, event, random)

@@ -15,11 +15,12 @@ from hourglass.certificate import ecdsa
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.virtual_time import run_simulated
-from life import bill, oracle, pay, quiet
+from life import memory_books, oracle, quiet
 from life.alerts import Alerts
-from life.author import ACCOUNT, SPIKE_WEI, Author
+from life.author import ACCOUNT, Author
 from life.chain import Chain, now
 from life.claims import Claims
+from life.funds import SPIKE_WEI
 from life.launch import (
     AGGREGATORS,
     BLOCK_S,
@@ -75,8 +76,6 @@ class World:
         self.tables = (OwnTables if has_own_tables else TransportedTables)(self, longest_s)
         self._firing, self._stated, self.is_table_withheld = set(), [], False
         self.status = Status(self)
-        self.expired_events = None
-        """Set if the author dismisses the events that a missed table has cost."""
 
     # ── For events ──
 
@@ -133,7 +132,6 @@ class World:
 
     def on_value(self, _key, value):
         self.latest_value = value
-        self.service.on_value(value)
 
     # ── Time ──
 
@@ -205,7 +203,7 @@ class World:
 
     async def _evaluate_alerts(self, machines):
         known = len(self.alerts.firings)
-        await self.alerts.evaluate(machines)
+        await self.alerts.evaluate({machine: machine.name for machine in machines if not machine.is_retired})
         firings = self.alerts.firings[known:]
         for firing in firings:
             self.author.on_alert(firing)
@@ -229,10 +227,7 @@ class World:
             elif not (is_present or was_absent):
                 periods.append((now() - BLOCK_S, inf))
         of_target = () if self.service.target is None else self.service.target.causes()
-        of_events = () if self.expired_events is None else self.expired_events.causes()
-        causes = dict.fromkeys(
-            (*self._causes(), *self.service.causes(), *self.author.causes(), *of_target, *of_events)
-        )
+        causes = dict.fromkeys((*self._causes(), *self.service.causes(), *self.author.causes(), *of_target))
         for cause in [cause for cause in self.current if cause not in causes]:
             self.current.pop(cause).end = self.changed_at = now()
             self.log(f"over: {cause.name}")
@@ -271,11 +266,7 @@ class World:
         for time, what in self.neighbour.unwanted if self.neighbour else ():
             verdict.add_fault("unwanted", time, what)
         service.judge(verdict, end)
-        if self.expired_events is not None:
-            self.expired_events.judge(verdict, end)
-        books = bill.Books(self)
-        books.judge(verdict, end)
-        pay.judge(self, books, verdict)
+        memory_books.judge(self, verdict, end)
         self.status.judge(verdict)
         self.tables.judge(verdict)
         for time, text in self.crashes:

@@ -5,6 +5,7 @@ import re
 from typing import get_args
 
 import pytest
+from life.real.running import run_life
 from life.scenarios import play
 from pydantic import BaseModel
 from simulation import keeper_network
@@ -90,7 +91,11 @@ RIGS = {
     "tests/life/nodes.py": (lambda: play("keeper", lambda world: world.sleep(1), 2), "Lives"),
 }
 """For each module that builds settings: how to run it, and its own name in the manual's table if it has one."""
-RIGS_ON_ANVIL = {"hourglass/devtools/bench/rpc.py", "tests/support/providers/template_runs.py"}
+RIGS_ON_ANVIL = {
+    "hourglass/testing/life/machines.py",
+    "hourglass/devtools/bench/rpc.py",
+    "tests/support/providers/template_runs.py",
+}
 
 
 @pytest.mark.parametrize("module", RIGS)
@@ -110,6 +115,13 @@ async def test_the_rigs_on_real_contracts_differ_only_as_listed(tmp_path, monkey
         await rpc.measure_keeper(hours=1)
         await run_template(tmp_path / "service", "keeper", Provider(INFURA_FREE), needs=0)
     assert differences(configs) == listed(IN_MEMORY)
+
+
+@pytest.mark.processes
+def test_a_life_on_real_contracts_differs_only_as_listed():
+    with record_nodes() as configs:
+        run_life("blank", episodes=[("next_occurrence_has_a_result",)], operators=1)
+    assert differences(configs) - listed(IN_MEMORY) == listed("Lives")
 
 
 @pytest.mark.network

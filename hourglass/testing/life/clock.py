@@ -27,6 +27,8 @@ class Clock:
     """The time of a life. Whatever sleeps for more than a block must do that here, or a skip may pass it."""
 
     ledger: Ledger
+    announce_skip: Callable[[int], None]
+    """Receives the seconds of each skip, before the clocks advance."""
     history: History | None = None
     """None until the contracts are deployed. Nothing is skipped before that."""
     find_timers: Callable[[], Awaitable[Sequence[float]]] = _find_no_timers
@@ -99,6 +101,7 @@ class Clock:
     def _skip(self, blocks: int) -> None:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, VirtualTimeLoop)
+        self.announce_skip(blocks * BLOCK_S)
         self.ledger.skip(blocks)
         loop.skip(blocks * BLOCK_S, TIMER_GRACE_S)
         self._woke_at = loop_time()

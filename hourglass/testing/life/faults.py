@@ -50,7 +50,8 @@ class FaultKind:
 
 
 @asynccontextmanager
-async def _switched_off(machines: Sequence[Machine]) -> AsyncIterator[None]:
+async def switched_off(machines: Sequence[Machine]) -> AsyncIterator[None]:
+    """Cut the machines' power, and restore it on exit."""
     for machine in machines:
         await machine.stop()
     yield
@@ -68,19 +69,19 @@ def _changed(things: Sequence[object], name: str, value: object, usual: object) 
 
 
 def _reboot_one_operator(world: World, random: Random) -> AbstractAsyncContextManager[None]:
-    return _switched_off([random.choice(world.operators)])
+    return switched_off([random.choice(world.operators)])
 
 
 def _reboot_half_of_the_operators(world: World, random: Random) -> AbstractAsyncContextManager[None]:
-    return _switched_off(random.sample(world.operators, ceil(len(world.operators) / 2)))
+    return switched_off(random.sample(world.operators, ceil(len(world.operators) / 2)))
 
 
 def _reboot_one_aggregator(world: World, random: Random) -> AbstractAsyncContextManager[None]:
-    return _switched_off([random.choice(world.aggregators)])
+    return switched_off([random.choice(world.aggregators)])
 
 
 def _reboot_all_aggregators(world: World, _: Random) -> AbstractAsyncContextManager[None]:
-    return _switched_off(world.aggregators)
+    return switched_off(world.aggregators)
 
 
 @asynccontextmanager
@@ -170,7 +171,7 @@ async def _send_a_burst(world: World, _: Random) -> AsyncIterator[None]:
 @asynccontextmanager
 async def _upgrade_nodes(world: World, random: Random) -> AsyncIterator[None]:
     for machine in random.sample(world.machines, len(world.machines)):
-        async with _switched_off([machine]):
+        async with switched_off([machine]):
             await world.clock.sleep(UPGRADE_DOWN_S)
         await world.clock.sleep(UPGRADE_PAUSE_S)
     yield

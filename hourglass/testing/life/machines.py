@@ -31,6 +31,7 @@ from hourglass.testing.life.avs import OperatorIdentity
 from hourglass.testing.life.chain.endpoints import NodeEndpoint
 from hourglass.testing.life.handlers import InstalledReleases
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
+from hourglass.workflow.identifiers import Address
 
 BUS_DELAY_S = 0.02, 0.06
 RESTART_S = 5
@@ -103,6 +104,8 @@ class Operator(Machine):
         }
         self._keys = OperatorKeys(self.address, signers)
         self._config = agent_settings(site.chain_settings, identity.keys, operator=str(self.address))
+        self.node: agent_node.AgentNode | None = None
+        """The node, once it is ready."""
         self._journal = journal
         self._open_performer = open_performer
 
@@ -118,7 +121,13 @@ class Operator(Machine):
                 connections = Connections(
                     chain, bus, signer, handlers, None, WatchedChains(deliveries), initiators
                 )
-                await agent_node.run(config, connections)
+                try:
+                    await agent_node.run(config, connections, self._record_node)
+                finally:
+                    self.node = None
+
+    def _record_node(self, node: agent_node.AgentNode) -> None:
+        self.node = node
 
 
 class Aggregator(Machine):
@@ -130,6 +139,11 @@ class Aggregator(Machine):
         self.node: aggregator_node.AggregatorNode | None = None
         """The node, once it is ready."""
         self._config = aggregator_settings(site.chain_settings, console=None)
+
+    @property
+    def address(self) -> Address:
+        """The address of the account with which the node sends."""
+        return self.account.address
 
     async def _run(self, bus: MemoryBus) -> None:
         try:

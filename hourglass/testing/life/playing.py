@@ -63,6 +63,7 @@ class Player:
 
         `record_steps` receives the times in an episode at which something was mined.
         """
+        await self.world.stage.observer.start(self.world, self.report)
         await self._books.open(await self.world.status.read())
         for episode in episodes:
             await self._idle_until(episode.start_s)
@@ -99,6 +100,7 @@ class Player:
         world = self.world
         if episode.has_upgrade:
             await self._idle_until(await world.author.propose_release())
+        await self._idle_until(await world.stage.observer.prepare(episode))
         self._begin()
         start = loop_time()
         self.life.random.seed(episode.seed)
@@ -144,9 +146,10 @@ class Player:
         world.stage.timeline.add(f"FAULT ENDS: {fault.kind}")
         self.report.faults[fault.kind] += 1
 
-    def _record_wait(self, view: str, seconds: float) -> None:
+    def _record_wait(self, view: str, start: float, within_s: int) -> None:
         story = name_of(self.played[-1].story) if self.played else "the invariant"
-        self.report.delays_s[f"{view} in {story}"].append(seconds)
+        self.report.delays_s[f"{view} in {story}"].append(loop_time() - start)
+        self.world.stage.observer.record_wait(view, start, within_s)
 
 
 def _require_shown(fault: Fault, healths: list[ServiceHealth]) -> None:

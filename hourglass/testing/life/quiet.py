@@ -46,7 +46,7 @@ def count_skippable_blocks(situation: Situation) -> int:
     calm_s = situation.now - situation.changed_at
     attempts = [attempt for execution in situation.running for attempt in execution.attempts.values()]
     streams = [
-        _read_ticks(attempt) for attempt in attempts if attempt.phase.phase_type is PhaseType.CONTINUOUS
+        read_ticks(attempt) for attempt in attempts if attempt.phase.phase_type is PhaseType.CONTINUOUS
     ]
     lead_s = WAKE_S + max(
         (2 * BLOCK_S + ticks.interval_s for ticks in streams if ticks.interval_s <= FAST_TICK_S), default=0
@@ -67,7 +67,8 @@ def count_skippable_blocks(situation: Situation) -> int:
     return blocks if blocks * BLOCK_S > WAKE_S else 0
 
 
-def _read_ticks(attempt: OpenAttempt) -> TickSchedule:
+def read_ticks(attempt: OpenAttempt) -> TickSchedule:
+    """Return the ticks of an attempt of a continuous phase."""
     return tick_schedule_of(attempt.phase.metadata, EPOCH + attempt.started_at, EPOCH + attempt.deadline)
 
 
@@ -76,7 +77,7 @@ def _find_due_times(attempt: OpenAttempt, now: float, is_awaited: bool) -> Itera
     if attempt.phase.phase_type is not PhaseType.CONTINUOUS:
         yield attempt.deadline - CERTIFYING_S
         return
-    ticks = _read_ticks(attempt)
+    ticks = read_ticks(attempt)
     # The result of a stream needs its last ticks, and that of a series all of them.
     yield from (ticks.due_time(ticks.tick_count - back) - EPOCH for back in range(2))
     if not attempt.phase.is_stream or (is_awaited and ticks.interval_s > FAST_TICK_S):

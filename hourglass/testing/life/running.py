@@ -21,6 +21,7 @@ from hourglass.testing.life.episodes import Episode, Planner
 from hourglass.testing.life.failures import CheckError
 from hourglass.testing.life.faults import KINDS
 from hourglass.testing.life.isolation import isolated
+from hourglass.testing.life.observer import Observer
 from hourglass.testing.life.playing import Player
 from hourglass.testing.life.report import Report
 from hourglass.testing.life.story import Life, Story
@@ -89,7 +90,9 @@ class _Run:
                     launch_error = error
                 else:
                     world.spawn(self._show_progress(world))
-                    return await self._play(world)
+                    outcome = await self._play(world)
+                    self.stage.observer.finish()
+                    return outcome
         raise launch_error
 
     async def _play(self, world: World) -> Report | Failure:
@@ -135,14 +138,16 @@ class _Run:
             )
 
 
-def run_once(setting: Setting, script: Script, show_time: Callable[[float], None]) -> Report | Failure:
+def run_once(
+    setting: Setting, script: Script, show_time: Callable[[float], None], observer: Observer | None = None
+) -> Report | Failure:
     """Run a life. Raises HourglassError if the project cannot be launched, or the error of its `prepare`."""
     with (
         _start_anvil() as anvil,
         closing(Evm(anvil.rpc_url)) as evm,
         TemporaryDirectory(prefix="hourglass-life-") as folder,
     ):
-        stage = Stage(evm, anvil.accounts, Path(folder), Timeline())
+        stage = Stage(evm, anvil.accounts, Path(folder), Timeline(), observer or Observer())
         return run_simulated(_Run(setting, script, stage, show_time).run, script.seed)
 
 

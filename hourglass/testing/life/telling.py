@@ -17,7 +17,7 @@ INDENT = "    "
 
 def tell_failure(failure: Failure, first_at: float, options: Mapping[str, str]) -> str:
     """Return the report of a failure. `options` has the source text of the other arguments of `live`."""
-    lines = [f"The life has failed on {format_moment(first_at)}. {_describe_error(failure.error)}"]
+    lines = [f"The life has failed on {format_moment(first_at)}. {describe_error(failure.error)}"]
     if failure.episodes:
         lines += ["", *_describe_cause(failure)]
     lines += ["", "What happened:", *failure.timeline]
@@ -27,7 +27,8 @@ def tell_failure(failure: Failure, first_at: float, options: Mapping[str, str]) 
     return "\n".join(lines)
 
 
-def _describe_error(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
+    """Return an error's text, with the line of the author's code that has raised it."""
     text = (
         str(error) if isinstance(error, CheckError) else f"{type(error).__name__}: {error}".removesuffix(": ")
     )
