@@ -7,6 +7,7 @@ from functools import partial
 
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
+from agent.performers.service_outages import OutageWatch
 from agent.reading.chain_reads import CallChains, open_reads
 from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import ReadPoint
@@ -69,6 +70,8 @@ class Invocation:
     handler, because the previous tick's certificate may arrive while the handler runs.
     """
     other_chains: OtherChains = field(default_factory=dict)
+    outages: OutageWatch = field(default_factory=OutageWatch, repr=False, compare=False)
+    """Watches the handler's requests, so that the agent can name an outage while the handler is still running."""
 
     def to_performer_call(self, timeout_s: float, ends: ChainTime | None = None) -> PerformerCall:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
@@ -176,6 +179,7 @@ class Handlers:
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
         work = code.to_performer_call(timeout_s, ends)
         work.report_dropped = partial(self.keyed_ticks.record_dropped, slot)
+        work.outages = code.outages
         try:
             value = await self._performer_for(snapshot).perform(work, timeout_s)
         except HandlerError as error:

@@ -265,4 +265,4 @@ class Refusal:
     frames: str | None = None
     """The file, line and function of each frame of the author's code, one on each line, if that code raised."""
     outage: str | None = None
-    """The reason code of a request that had found its server unavailable before the author's code failed."""
+    """The reason code of a request that found its server unavailable, if the code has failed or is still running."""

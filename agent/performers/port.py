@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from agent.performers.service_outages import OutageWatch
 from hourglass.certificate.slots import ContractKind
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.definition import PhaseDefinition
@@ -58,6 +59,8 @@ class PerformerCall:
     """All phases of the workflow, which name the dependencies in a JSON phase."""
     state_block: int | None = None
     """Set if `chain` reads state at a later block than its own."""
+    outages: OutageWatch = field(default_factory=OutageWatch, repr=False, compare=False)
+    """Watches the requests that the agent performs for this call."""
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:

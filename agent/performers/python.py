@@ -32,7 +32,6 @@ from agent.performers.python_messages import (
     permitted_reason,
 )
 from agent.performers.python_process import PythonProcess, start_process
-from agent.performers.service_outages import OutageWatch
 from agent.performers.source_files import find_hidden_rules, hash_projects, hash_sources
 from agent.sandbox.confinement import Confinement, require_confined
 from agent.sandbox.metering import metered
@@ -289,13 +288,12 @@ class PythonPerformer:
 
     async def _send_call_request(self, work: PerformerCall, timeout_s: float, **request: Any) -> Value:
         definition = work.definition_hash if work.kind is ContractKind.PHASE else None
-        watch = OutageWatch()
         services = self._services(work, definition, timeout_s)
-        with watch.explaining_errors():
+        with work.outages.explaining_errors():
             return await self._request(
                 definition,
                 timeout_s,
-                {name: watch.wrap(name, serve) for name, serve in services.items()},
+                {name: work.outages.wrap(name, serve) for name, serve in services.items()},
                 request | build_worker_request(work),
                 work.report_dropped,
             )

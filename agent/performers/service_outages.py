@@ -3,28 +3,33 @@
 The agent judges by the answers that it gave, because handlers and SDKs wrap or replace the errors that they get.
 """
 
-from collections.abc import Iterator
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
-from agent.performers.python_calls import Service
-from agent.performers.python_messages import Message
 from hourglass.errors import HandlerError
-from hourglass.reasons import Reason, reason_by_code
+from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason, reason_by_code
+
+Message = dict[str, Any]
+Service = Callable[[Any], Awaitable[Message]]
 
 UNAVAILABLE_REASONS = frozenset(
     {
         Reason.HTTP_UNREACHABLE,
         Reason.HTTP_FAILED,
         Reason.HTTP_TIMED_OUT,
-        Reason.CHAIN_UNREACHABLE,
-        Reason.RATE_LIMITED,
         Reason.ENDPOINT_LAGS,
+        *RETRYABLE_RPC_REASONS,
     }
 )
 UNAVAILABLE_STATUSES = frozenset({408, 429, 500, 502, 503, 504, *range(520, 531)})
 """The statuses of a server that is down or overloaded. A CDN answers 520 to 530 while its origin is."""
+EXPLAINED_REASONS = frozenset({Reason.HANDLER_FAILED, Reason.HANDLER_TIMED_OUT, Reason.HANDLER_WRONG_TYPE})
+"""The failures that an outage can cause. A handler that looks for its value in an error page may return None."""
+MIN_SILENCE_S = 1.0
+"""The age from which an unanswered request shows an outage. A younger one was merely in flight when the run ended."""
 
 
 class HandlerErrorInOutage(HandlerError):
@@ -42,19 +47,30 @@ class OutageWatch:
     """Watches the requests of one run of a handler."""
 
     _outage: Reason | None = None
-    _unanswered_http: int = 0
+    _unanswered: list[tuple[str, float]] = field(default_factory=list)
+    """The service and the start time of each open request."""
 
     def wrap(self, name: str, serve: Service) -> Service:
-        """Return the service with this name, such as "http", with its answers watched."""
+        """Return the service with this name, "http" or "chain", with its answers watched."""
 
         async def serve_watched(request: Any) -> Message:
-            self._unanswered_http += name == "http"
-            answer = await serve(request)
-            self._unanswered_http -= name == "http"
+            entry = name, asyncio.get_running_loop().time()
+            self._unanswered.append(entry)
+            try:
+                answer = await serve(request)
+            except asyncio.CancelledError:
+                self._outage = _judge_silence(*entry) or self._outage
+                raise
+            finally:
+                self._unanswered.remove(entry)
             self._record(answer)
             return answer
 
         return serve_watched
+
+    def find_outage(self) -> Reason | None:
+        """Return the reason of a request that has found its server unavailable so far, or None."""
+        return (_judge_silence(*self._unanswered[0]) if self._unanswered else None) or self._outage
 
     @contextmanager
     def explaining_errors(self) -> Iterator[None]:
@@ -62,7 +78,7 @@ class OutageWatch:
         try:
             yield
         except HandlerError as error:
-            if (outage := self._find_outage(error.reason)) is None:
+            if error.reason not in EXPLAINED_REASONS or (outage := self.find_outage()) is None:
                 raise
             raise HandlerErrorInOutage(error, outage) from error.__cause__
 
@@ -72,7 +88,8 @@ class OutageWatch:
         elif (reason := reason_by_code(answer.get("reason", ""))) in UNAVAILABLE_REASONS:
             self._outage = reason
 
-    def _find_outage(self, reason: Reason) -> Reason | None:
-        if reason is Reason.HANDLER_TIMED_OUT and self._unanswered_http:
-            return Reason.HTTP_TIMED_OUT
-        return self._outage if reason in (Reason.HANDLER_FAILED, Reason.HANDLER_TIMED_OUT) else None
+
+def _judge_silence(service: str, sent_at: float) -> Reason | None:
+    if asyncio.get_running_loop().time() - sent_at < MIN_SILENCE_S:
+        return None
+    return Reason.HTTP_TIMED_OUT if service == "http" else Reason.CHAIN_UNREACHABLE

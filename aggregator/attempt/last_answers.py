@@ -53,7 +53,7 @@ class _Refused(NamedTuple):
     """The time of the first of the operator's consecutive refusals with this reason."""
     at: float
     is_in_outage: bool
-    """True if the handler has failed after an API or an endpoint was unavailable."""
+    """True if the handler has failed, or is still running, after an API or an endpoint was unavailable."""
 
 
 @dataclass(slots=True)
@@ -85,10 +85,13 @@ class LastAnswers:
                 del self._refused[operator]
             case Refusal():
                 reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
-                # An agent that runs a failed handler again says that it is working.
-                is_vague = reason in LATE or (
-                    before is not None and before.reason in FAILURES and reason not in FAILURES
+                # An agent that runs a failed handler again says that it is working, and the deadline cuts the last
+                # such run short. Neither says more about the cause than the run that has ended by itself.
+                is_cut_short = (
+                    reason is Reason.HANDLER_TIMED_OUT or message.outage == Reason.HTTP_TIMED_OUT.code
                 )
+                has_failed = before is not None and before.reason in FAILURES
+                is_vague = reason in LATE or (has_failed and (reason not in FAILURES or is_cut_short))
                 if not is_vague:
                     since = before.since if before is not None and before.reason is reason else now
                     self._refused[operator] = _Refused(reason, since, now, message.outage is not None)
@@ -106,11 +109,14 @@ class LastAnswers:
         slow_since = now - self.terms.duration_s / 2
         failed = self._find_outvoted() | self._select(
             lambda last: (
-                (last.reason in FAILURES and not last.is_in_outage)
-                or (
-                    last.reason is Reason.STILL_WORKING
-                    and last.since <= slow_since
-                    and last.at >= fresh_since
+                not last.is_in_outage
+                and (
+                    last.reason in FAILURES
+                    or (
+                        last.reason is Reason.STILL_WORKING
+                        and last.since <= slow_since
+                        and last.at >= fresh_since
+                    )
                 )
             )
         )

@@ -786,8 +786,8 @@ components:
                 - type: string
                   maxLength: 64
                 - type: 'null'
-                description: The reason code of a request that had found its server unavailable before the author's
-                  code failed.
+                description: The reason code of a request that found its server unavailable, if the code has failed
+                  or is still running.
   schemas:
     uint32_field:
       type: integer

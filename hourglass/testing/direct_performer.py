@@ -11,7 +11,6 @@ from agent.egress.egress import Egress
 from agent.performers import python_worker
 from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import build_worker_request
-from agent.performers.service_outages import OutageWatch
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
@@ -96,20 +95,16 @@ class DirectPerformer:
 
     async def _run(self, function: Callable[..., Awaitable[T]], work: PerformerCall, timeout_s: float) -> T:
         workflow, request = self._find_workflow(work.definition_hash), self._request(work, timeout_s)
-        watch = OutageWatch()
-        if "http" in request:
-            request["http"] = watch.wrap("http", request["http"])
-        with watch.explaining_errors():
-            return await _run_with_timeout(timeout_s, function(workflow, request, _chain_source(work, watch)))
+        with work.outages.explaining_errors():
+            return await _run_with_timeout(timeout_s, function(workflow, request, _chain_source(work)))
 
     def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
         request = build_worker_request(work) | {"conditions": self._conditions}
         if (others := _chain_source(work)) is not None:
             request["open_chain"] = others.open_chain
         if self.egress is not None:
-            request["http"] = partial(
-                self.egress.serve, deadline=asyncio.get_running_loop().time() + timeout_s
-            )
+            serve = partial(self.egress.serve, deadline=asyncio.get_running_loop().time() + timeout_s)
+            request["http"] = work.outages.wrap("http", serve)
         return request
 
     def _task_workflow(self) -> Workflow:
@@ -135,9 +130,9 @@ async def _run_with_timeout(timeout_s: float, code: Awaitable[T]) -> T:
         raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
 
 
-def _chain_source(work: PerformerCall, watch: OutageWatch | None = None) -> RemoteChainSource | None:
+def _chain_source(work: PerformerCall) -> RemoteChainSource | None:
     """Return a source that groups calls as a handler's own process does."""
     if work.chain is None:
         return None
     serve = partial(serve_chain_read, work.chain.source, open_chain=work.open_chain)
-    return RemoteChainSource(serve if watch is None else watch.wrap("chain", serve))
+    return RemoteChainSource(work.outages.wrap("chain", serve))

@@ -1,12 +1,15 @@
 """An API's outage spends none of an event's three executions. The handlers make real requests with `ctx.http`."""
 
 import asyncio
+from contextlib import suppress
 
 import httpx
 import pytest
 from life.launch import HOUR
 
+from aggregator.attempt.last_answers import LastAnswers
 from hourglass import Call, Context, Workflow
+from hourglass.workflow.execution.miss_causes import MissCause
 from outages.outcomes import ABANDONED, describe, is_unhealthy
 from outages.rig import cover, play
 from outages.workflows import OWED, id_of
@@ -24,8 +27,9 @@ async def hang(_request):
     await asyncio.sleep(HOUR)
 
 
-def answer_with(status):
+def answer_with(status, after_s=0):
     async def serve(_request):
+        await asyncio.sleep(after_s)
         return httpx.Response(status, text="<html>error</html>")
 
     return serve
@@ -45,11 +49,24 @@ async def raise_an_own_error(ctx):
         raise ValueError("no source has answered")
 
 
-def payer(ask):
+async def limit_the_wait(ctx):
+    async with asyncio.timeout(5):
+        await ctx.http.get(URL)
+
+
+async def try_three_times(ctx):
+    """As SDKs do. Without an answer, the handler is still running when the attempt ends."""
+    for _ in range(2):
+        with suppress(httpx.TimeoutException):
+            return await ctx.http.get(URL)
+    return await ctx.http.get(URL)
+
+
+def payer(ask, timeout):
     workflow = Workflow("payer", operator_set=1, threshold="66.67%", hosts=["claims.example"])
     workflow.on_event(cover, cover.Opened)
 
-    @workflow.immediate(timeout="1m", **OWED)
+    @workflow.immediate(timeout=timeout, **OWED)
     async def pay(ctx: Context) -> Call:
         await ask(ctx)
         return cover.pay(id_of(ctx))
@@ -65,9 +82,9 @@ class Api:
         return httpx.Response(200, json={}) if self.broken is None else await self.broken(request)
 
 
-def play_with(monkeypatch, api, ask, script):
+def play_with(monkeypatch, api, ask, script, timeout="1m"):
     monkeypatch.setattr("outages.rig.EventService.serve_http", api.serve, raising=False)
-    play(lambda: payer(ask), script)
+    play(lambda: payer(ask, timeout), script)
 
 
 @pytest.mark.parametrize(
@@ -96,10 +113,35 @@ def test_a_claim_is_paid_once_after_an_outage_of_its_api(monkeypatch, broken, as
     play_with(monkeypatch, api, ask, script)
 
 
+@pytest.mark.parametrize(
+    ("ask", "timeout"),
+    [
+        pytest.param(try_three_times, "95s", id="until a deadline just before a block"),
+        pytest.param(limit_the_wait, "1m", id="within the handler's own limit", marks=pytest.mark.soak),
+    ],
+)
+def test_an_api_that_does_not_answer_is_an_outage(monkeypatch, ask, timeout):
+    causes, find_cause = [], LastAnswers.find_cause
+
+    def record(*arguments):
+        causes.append(find_cause(*arguments))
+        return causes[-1]
+
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(300)
+
+    monkeypatch.setattr(LastAnswers, "find_cause", record)
+    play_with(monkeypatch, Api(hang), ask, script, timeout)
+    assert set(causes) == {MissCause.OUTAGE}
+
+
 def test_an_api_that_rejects_the_request_costs_three_executions(monkeypatch):
+    """The deadline ends the handler's last run while its request is unanswered, which is no outage."""
+
     async def script(world):
         world.service.emit(1)
         assert await world.wait_for(lambda: ABANDONED in world.alerts_since(), OUTAGE_S)
         assert len(world.executions) == 3
 
-    play_with(monkeypatch, Api(answer_with(404)), check_status, script)
+    play_with(monkeypatch, Api(answer_with(404, after_s=3)), check_status, script)

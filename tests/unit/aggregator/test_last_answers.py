@@ -16,10 +16,10 @@ from messages.types import Refusal
 END = float(samples.TIMEOUT_S)
 
 
-def refuse(made, numbers, reason, now=0.0):
+def refuse(made, numbers, reason, now=0.0, outage=None):
     for number in numbers:
         operator = samples.OPERATORS[number] if isinstance(number, int) else number
-        refusal = Refusal(samples.OBSERVATION_SLOT, samples.SET, operator, reason.code, "")
+        refusal = Refusal(samples.OBSERVATION_SLOT, samples.SET, operator, reason.code, "", outage=outage)
         made.receive(RefusalReceived(refusal), now)
 
 
@@ -59,6 +59,23 @@ def test_a_minority_cannot_spend_an_execution_while_the_others_are_silent(reason
     made = session()
     refuse(made, [1, 4, Address(b"\x99" * 20)], reason)
     assert made.find_miss_cause(END) is MissCause.OUTAGE
+
+
+@pytest.mark.parametrize(
+    ("first", "last_reason", "last", "cause"),
+    [
+        (None, Reason.HANDLER_TIMED_OUT, "http_timed_out", MissCause.FAILURE),
+        (None, Reason.HANDLER_FAILED, "http_timed_out", MissCause.FAILURE),
+        ("http_failed", Reason.HANDLER_TIMED_OUT, None, MissCause.OUTAGE),
+        (None, Reason.HANDLER_FAILED, "http_failed", MissCause.OUTAGE),
+        ("http_failed", Reason.HANDLER_FAILED, None, MissCause.FAILURE),
+    ],
+)
+def test_the_last_run_that_had_enough_time_decides(first, last_reason, last, cause):
+    made = session()
+    refuse(made, [0], Reason.HANDLER_FAILED, outage=first)
+    refuse(made, [0], last_reason, END, outage=last)
+    assert made.find_miss_cause(END) is cause
 
 
 def test_a_failure_stands_when_its_operator_is_working_again_or_late():

@@ -1,0 +1,77 @@
+"""Which failures of a handler follow an outage."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+from support.waiting import on_virtual_time
+
+from agent.performers.service_outages import OutageWatch
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+
+
+def find_outage(script, failure=Reason.HANDLER_FAILED):
+    """Return the outage that the agent names if the handler fails after `script(watch)`."""
+    outages = []
+
+    @on_virtual_time
+    async def run():
+        watch = OutageWatch()
+        _unfinished = await script(watch)
+        with pytest.raises(HandlerError) as raised, watch.explaining_errors():
+            raise HandlerError(failure)
+        assert raised.value.reason is failure
+        outages.append(getattr(raised.value, "outage", None))
+
+    run()
+    return outages[0]
+
+
+def request(watch, service="http", after_s=0, **answer):
+    async def serve(_request):
+        await asyncio.sleep(after_s)
+        return answer
+
+    return watch.wrap(service, serve)(None)
+
+
+@pytest.mark.parametrize(
+    ("failure", "outage"),
+    [
+        (Reason.HANDLER_FAILED, Reason.HTTP_FAILED),
+        (Reason.HANDLER_TIMED_OUT, Reason.HTTP_FAILED),
+        (Reason.HANDLER_WRONG_TYPE, Reason.HTTP_FAILED),
+        (Reason.PERMANENT_ERROR, None),
+    ],
+)
+def test_an_error_page_explains_an_exception_or_a_missing_value(failure, outage):
+    assert find_outage(lambda watch: request(watch, status=503), failure) is outage
+
+
+@pytest.mark.parametrize("reason", [Reason.CHAIN_UNREACHABLE, Reason.RATE_LIMITED, Reason.PLAN_EXHAUSTED])
+def test_an_endpoints_refusal_explains_the_handlers_own_error(reason):
+    assert find_outage(lambda watch: request(watch, "chain", reason=reason.code)) is reason
+
+
+@pytest.mark.parametrize("is_cancelled", [True, False])
+@pytest.mark.parametrize(
+    ("service", "waited_s", "outage"),
+    [("http", 2, Reason.HTTP_TIMED_OUT), ("chain", 2, Reason.CHAIN_UNREACHABLE), ("http", 0.1, None)],
+)
+def test_a_request_that_the_handler_gave_up_is_an_outage_unless_it_was_just_sent(
+    service, waited_s, outage, is_cancelled
+):
+    """A worker process does not tell the agent that it has cancelled a request."""
+
+    async def script(watch):
+        task = asyncio.create_task(request(watch, service, after_s=30, status=200))
+        with suppress(TimeoutError):
+            await asyncio.wait_for(task if is_cancelled else asyncio.shield(task), waited_s)
+        return task
+
+    assert find_outage(script) is outage
+
+
+def test_a_slow_answer_is_no_outage():
+    assert find_outage(lambda watch: request(watch, after_s=20, status=404)) is None
