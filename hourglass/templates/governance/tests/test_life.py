@@ -12,10 +12,14 @@ protocol = contract(
     "Protocol", abi="function mint(address, uint256); function totalSupply() view returns (uint256);"
 )
 ALICE, BOB, COINS = 1, 2, 1_000
+HOUR, DAY = 3_600, 86_400
 
 
-async def vote_on_minting(life: Life, alice_agrees: bool) -> None:
-    await life.send(governor.propose(protocol.mint(life.accounts[BOB], COINS).data, 3_600), sender=BOB)
+async def vote_on_minting(life: Life, alice_agrees: bool, period_s: int = HOUR) -> None:
+    if life.memory.get("day of the last proposal") == life.time // DAY:
+        await life.sleep("1d")  # the governor takes one proposal a day from each account
+    await life.send(governor.propose(protocol.mint(life.accounts[BOB], COINS).data, period_s), sender=BOB)
+    life.memory["day of the last proposal"] = life.time // DAY
     proposal = await life.call(governor.count())
     await life.send(governor.vote(proposal, True), sender=BOB)
     await life.send(governor.vote(proposal, alice_agrees), sender=ALICE)
