@@ -11,22 +11,16 @@ from life.launch import CLAIMS, HOUR, MINUTE
 from life.real.faults import MISSED_REFRESH, MISSED_TABLE, UNFINISHED_UPGRADE
 from life.real.old_faults import OLD_FAULTS
 from life.real.running import run_life
-from life.real.stories import thief_hides_among_customers
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(1_800)]
 
+SPIKE = "gas costs 100 gwei", 0, 20 * MINUTE
 REBOOTS = "two operators reboot in turn"
 
 
 async def theft_follows_reboots(life, template):
     await life.sleep("10m")
     await template.thief_withdraws(life)
-
-
-async def many_customers_and_a_thief(life, template):
-    """Their fees are enough for a weekly payout."""
-    for _ in range(6):
-        await thief_hides_among_customers(life, template)
 
 
 def case(label, name, *episodes, is_in_ci=True, **options):
@@ -64,6 +58,14 @@ def case(label, name, *episodes, is_in_ci=True, **options):
             ("trader_brings_new_prices", ("a source is slow", 0, 2 * MINUTE)),
         ),
         case(
+            "governance at 100 gwei, twice in a day",
+            "governance",
+            ("proposal_passes", SPIKE),
+            ("proposal_passes",),
+            operators=1,
+        ),
+        case("fraud desk at 100 gwei", "fraud-desk", ("thief_hides_among_customers", SPIKE), operators=1),
+        case(
             "oracle in a crash", "price-oracle", ("market_slides_and_crashes",), is_in_ci=False, operators=2
         ),
         case(
@@ -95,7 +97,7 @@ def plant(fault, finding, name, *episodes, is_in_ci=False, **options):
             "daily-limit",
             "Pool.paused() was not True",
             "depeg-guard",
-            ("depeg_follows_false_alarms",),
+            ("depeg", SPIKE),
             operators=1,
         ),
         plant(
@@ -115,7 +117,12 @@ def plant(fault, finding, name, *episodes, is_in_ci=False, **options):
             operators=1,
         ),
         plant(
-            "no-payout", "unpaid: a payout", "fraud-desk", (many_customers_and_a_thief,), days=11, operators=1
+            "no-payout",
+            "unpaid: a payout",
+            "fraud-desk",
+            ("thief_uses_the_mixer", SPIKE),
+            days=11,
+            operators=1,
         ),
         plant(
             "no-refresh", "late: a refresh", "depeg-guard", ("depeg", ("stake moves", 0, HOUR)), operators=1

@@ -57,7 +57,6 @@ class Judge(Observer):
     async def prepare(self, episode):
         faults = [f"{fault.kind} at {fault.at} for {fault.lasts}" for fault in episode.faults]
         self.log(f"story: {episode.story.__name__}, with {faults}, seed {episode.seed}")
-        self.records.read_dues()
         await self._answer_alerts()
         preparations = [
             (PREPARATIONS[fault.kind], fault) for fault in episode.faults if fault.kind in PREPARATIONS
@@ -139,11 +138,15 @@ class Judge(Observer):
         await asyncio.sleep(OBSERVE_AT_S)
 
     async def _follow_chain(self):
+        dues_read_at = 0
         while True:
             await self._wait_for_slot()
             self.tables.read_latest()
             self.records.read_new_blocks()
             self.truth.record()
+            if now() > dues_read_at + DAY / 2:
+                dues_read_at = now()
+                self.records.read_dues()
 
     async def _follow_alerts(self):
         """Evaluate the rules once a minute, and in each slot in which a skip could prolong a pending alert."""

@@ -16,7 +16,7 @@ from life import oracle
 from life.chain import now
 from life.claims import DRY_MM, WET_MM
 from life.events import CRASH_FEE_WEI
-from life.launch import DAY, GWEI, MINUTE
+from life.launch import DAY, GWEI, HOUR, MINUTE
 from life.real.faults import get_judge
 
 FEED_ABI = "function stored() view returns (int256, uint256);"
@@ -87,12 +87,7 @@ async def thief_strikes_twice(life, template):
 
 
 async def vote_outlasts_an_attempt(life, template):
-    governor = template.governor
-    minting = template.protocol.mint(life.accounts[template.BOB], template.COINS)
-    await life.send(governor.propose(minting.data, 30 * 3_600), sender=template.BOB)
-    proposal = await life.call(governor.count())
-    for voter in (template.ALICE, template.BOB):
-        await life.send(governor.vote(proposal, True), sender=voter)
+    await template.vote_on_minting(life, alice_agrees=True, period_s=30 * HOUR)
     life.memory["minted"] = life.memory.get("minted", 0) + template.COINS
     await life.expect(template.protocol.totalSupply(), life.memory["minted"], within="30h15m")
 

@@ -61,6 +61,8 @@ class Truth:
         for cause in [cause for cause in causes if cause not in self.current]:
             self.current[cause] = oracle.Period(cause, now() - BLOCK_S)
             self.periods.append(self.current[cause])
+            if cause is oracle.GAS_SPIKE:
+                self.races.append(now() - BLOCK_S)
             self._log(f"now: {cause.name}")
         self.tables.observe(causes.keys())
 
