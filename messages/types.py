@@ -265,4 +265,6 @@ class Refusal:
     frames: str | None = None
     """The file, line and function of each frame of the author's code, one on each line, if that code raised."""
     outage: str | None = None
-    """The reason code of a request that found its server unavailable, if the code has failed or is still running."""
+    """The reason code of a request that found its server unavailable, if the code has failed or is still running.
+    With `condition_unmet`, the handler has failed in this way while the condition held.
+    """

@@ -10,20 +10,15 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.errors import HandlerError
-from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason, reason_by_code
+from hourglass.reasons import Fault, Reason, reason_by_code
 
 Message = dict[str, Any]
 Service = Callable[[Any], Awaitable[Message]]
 
 UNAVAILABLE_REASONS = frozenset(
-    {
-        Reason.HTTP_UNREACHABLE,
-        Reason.HTTP_FAILED,
-        Reason.HTTP_TIMED_OUT,
-        Reason.ENDPOINT_LAGS,
-        *RETRYABLE_RPC_REASONS,
-    }
+    {Reason.BLOCK_REPLACED, *(reason for reason in Reason if reason.fault in (Fault.WORLD, Fault.OPERATOR))}
 )
+"""The errors of a request that no change to the handler would cure."""
 UNAVAILABLE_STATUSES = frozenset({408, 429, 500, 502, 503, 504, *range(520, 531)})
 """The statuses of a server that is down or overloaded. A CDN answers 520 to 530 while its origin is."""
 EXPLAINED_REASONS = frozenset({Reason.HANDLER_FAILED, Reason.HANDLER_TIMED_OUT, Reason.HANDLER_WRONG_TYPE})

@@ -41,6 +41,8 @@ FAILURES = (
 """The refusals that the workflow's code or the execution itself causes. Waiting does not cure them."""
 UNMET = frozenset({Reason.CONDITION_UNMET, Reason.CONDITION_RULED_OUT})
 LATE = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
+UNANSWERED_CODES = frozenset({Reason.HTTP_TIMED_OUT.code, Reason.CHAIN_UNREACHABLE.code})
+"""The outages that a run also names if its time has ended during a request to a working server."""
 UNSUBMITTABLE = frozenset({Reason.CERTIFICATE_REJECTED, Reason.TOO_MUCH_GAS})
 """The errors of a submission that another attempt's result would meet too."""
 MIN_FRESH_S, FRESH_REQUESTS = 60.0, 4
@@ -50,7 +52,7 @@ MIN_FRESH_S, FRESH_REQUESTS = 60.0, 4
 class _Refused(NamedTuple):
     reason: Reason
     since: float
-    """The time of the first of the operator's consecutive refusals with this reason."""
+    """The time of the first of the operator's consecutive refusals with this reason, or for a timeout of its run."""
     at: float
     is_in_outage: bool
     """True if the handler has failed, or is still running, after an API or an endpoint was unavailable."""
@@ -63,6 +65,8 @@ class LastAnswers:
     terms: AttemptContext
     submission_error: Reason | None = None
     _refused: dict[Address, _Refused] = field(default_factory=dict)
+    _failed_by_itself: set[Address] = field(default_factory=set)
+    """The operators that have reported a failure without an outage."""
     _signed: dict[Address, bytes] = field(default_factory=dict)
     _requested_at: tuple[float, ...] = ()
 
@@ -84,17 +88,27 @@ class LastAnswers:
             case Observation() if before is not None and before.reason not in AGREEMENT_FAILURES:
                 del self._refused[operator]
             case Refusal():
-                reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
-                # An agent that runs a failed handler again says that it is working, and the deadline cuts the last
-                # such run short. Neither says more about the cause than the run that has ended by itself.
-                is_cut_short = (
-                    reason is Reason.HANDLER_TIMED_OUT or message.outage == Reason.HTTP_TIMED_OUT.code
-                )
-                has_failed = before is not None and before.reason in FAILURES
-                is_vague = reason in LATE or (has_failed and (reason not in FAILURES or is_cut_short))
-                if not is_vague:
-                    since = before.since if before is not None and before.reason is reason else now
-                    self._refused[operator] = _Refused(reason, since, now, message.outage is not None)
+                self._record_refusal(message, now)
+
+    def _record_refusal(self, message: Refusal, now: float) -> None:
+        reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
+        operator, is_in_outage = message.operator, message.outage is not None
+        before = self._refused.get(operator)
+        if reason in LATE:
+            return
+        if before is not None and before.reason in FAILURES:
+            # An agent that runs a failed handler again says that it is working, and the deadline cuts the last
+            # such run short. Neither says more about the cause than the run that has ended by itself.
+            is_cut_short = reason is Reason.HANDLER_TIMED_OUT or message.outage in UNANSWERED_CODES
+            # Only a `watch` or a waiting function has met the outage, or the agent would still name it.
+            has_recovered = reason in UNMET and not is_in_outage and operator not in self._failed_by_itself
+            if (reason not in FAILURES or is_cut_short) and not has_recovered:
+                return
+        if reason in FAILURES and not is_in_outage:
+            self._failed_by_itself.add(operator)
+        continued = Reason.STILL_WORKING if reason is Reason.HANDLER_TIMED_OUT else reason
+        since = before.since if before is not None and before.reason is continued else now
+        self._refused[operator] = _Refused(reason, since, now, is_in_outage)
 
     def find_cause(self, now: float, is_certified: bool) -> MissCause:
         """Return why the attempt has no result on-chain, given the time at which its deadline passed."""
@@ -105,26 +119,24 @@ class LastAnswers:
         if self._rules_out_quorum(self._select(lambda last: last.reason is Reason.PERMANENT_ERROR)):
             return MissCause.PERMANENT
         fresh_since = min((now - MIN_FRESH_S, *self._requested_at))
-        # A handler that began late, as after a reboot, has not been too slow.
         slow_since = now - self.terms.duration_s / 2
-        failed = self._find_outvoted() | self._select(
-            lambda last: (
-                not last.is_in_outage
-                and (
-                    last.reason in FAILURES
-                    or (
-                        last.reason is Reason.STILL_WORKING
-                        and last.since <= slow_since
-                        and last.at >= fresh_since
-                    )
-                )
-            )
-        )
+
+        def is_failure(last: _Refused) -> bool:
+            # A run that began late, as after a reboot or an endpoint's error, has not been too slow.
+            if last.reason is Reason.STILL_WORKING:
+                return last.since <= slow_since and last.at >= fresh_since
+            if last.reason is Reason.HANDLER_TIMED_OUT:
+                return last.since <= slow_since or last.at < now - MIN_FRESH_S
+            return last.reason in FAILURES
+
+        failed = self._find_outvoted() | self._select(lambda last: not last.is_in_outage and is_failure(last))
         if self._rules_out_quorum(failed):
             return MissCause.FAILURE
         if wait_of(self.terms.phase) is not None:
             return MissCause.OUTAGE  # Such a wait ends only with a certified result.
-        unmet = self._select(lambda last: last.reason in UNMET and last.at >= fresh_since)
+        unmet = self._select(
+            lambda last: last.reason in UNMET and last.at >= fresh_since and not last.is_in_outage
+        )
         return MissCause.UNMET if unmet and self._rules_out_quorum(failed | unmet) else MissCause.OUTAGE
 
     @property

@@ -787,7 +787,8 @@ components:
                   maxLength: 64
                 - type: 'null'
                 description: The reason code of a request that found its server unavailable, if the code has failed
-                  or is still running.
+                  or is still running. With `condition_unmet`, the handler has failed in this way while the condition
+                  held.
   schemas:
     uint32_field:
       type: integer

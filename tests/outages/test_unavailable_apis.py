@@ -7,8 +7,10 @@ import httpx
 import pytest
 from life.launch import HOUR
 
+from agent.node_io import NodeIO
 from aggregator.attempt.last_answers import LastAnswers
 from hourglass import Call, Context, Workflow
+from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.workflow.execution.miss_causes import MissCause
 from outages.outcomes import ABANDONED, describe, is_unhealthy
 from outages.rig import cover, play
@@ -134,6 +136,27 @@ def test_an_api_that_does_not_answer_is_an_outage(monkeypatch, ask, timeout):
     monkeypatch.setattr(LastAnswers, "find_cause", record)
     play_with(monkeypatch, Api(hang), ask, script, timeout)
     assert set(causes) == {MissCause.OUTAGE}
+
+
+def test_a_handler_that_the_agent_stops_after_the_deadline_names_its_outage(monkeypatch):
+    """A handler's time limit follows the agent's last block, so the agent can see the deadline pass first."""
+    refusals, publish, perform = [], NodeIO.publish, DirectPerformer.perform
+
+    async def record(io, response):
+        refusals.append((response.reason_code, response.outage))
+        await publish(io, response)
+
+    async def perform_with_a_late_limit(performer, work, timeout_s):
+        return await perform(performer, work, timeout_s + 60)
+
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(150)
+
+    monkeypatch.setattr(NodeIO, "publish", record)
+    monkeypatch.setattr(DirectPerformer, "perform", perform_with_a_late_limit)
+    play_with(monkeypatch, Api(hang), try_three_times, script, "30s")
+    assert {outage for code, outage in refusals if code == "handler_timed_out"} == {"http_timed_out"}
 
 
 def test_an_api_that_rejects_the_request_costs_three_executions(monkeypatch):

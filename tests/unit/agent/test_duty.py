@@ -164,6 +164,21 @@ def test_a_handler_that_failed_is_run_again_when_asked_again() -> None:
     assert len(operator.did("run_handler")) == 2
 
 
+@pytest.mark.parametrize("is_polled", [False, True])
+def test_a_condition_that_held_while_the_handlers_api_was_down_names_that_outage(is_polled: bool) -> None:
+    failure = Rejection(Reason.HANDLER_FAILED, outage=Reason.HTTP_FAILED)
+    operator = Operator(evidence(PhaseType.CONDITIONAL), evaluate_condition=failure, run_handler=failure)
+    for outcome in (failure, Rejection(Reason.CONDITION_UNMET), ConditionMet()):
+        operator.outcomes["evaluate_condition"] = outcome
+        operator.receive(REQUEST)
+    operator.outcomes["evaluate_condition"] = Rejection(Reason.CONDITION_UNMET)
+    operator.polls_condition = is_polled
+    operator.receive(REQUEST)
+    operator.receive(REQUEST)
+    unmet = [each for each in operator.published if each.reason_code == Reason.CONDITION_UNMET.code]
+    assert [each.outage for each in unmet] == [None, "http_failed", "http_failed"]
+
+
 def test_a_request_that_wants_others_only_is_left_to_them() -> None:
     operator = Operator()
     operator.receive(samples.request(wanted=(samples.OPERATORS[1],)))

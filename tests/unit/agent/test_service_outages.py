@@ -49,9 +49,33 @@ def test_an_error_page_explains_an_exception_or_a_missing_value(failure, outage)
     assert find_outage(lambda watch: request(watch, status=503), failure) is outage
 
 
-@pytest.mark.parametrize("reason", [Reason.CHAIN_UNREACHABLE, Reason.RATE_LIMITED, Reason.PLAN_EXHAUSTED])
+@pytest.mark.parametrize(
+    "reason",
+    [
+        Reason.CHAIN_UNREACHABLE,
+        Reason.RATE_LIMITED,
+        Reason.PLAN_EXHAUSTED,
+        Reason.ENDPOINT_LAGS,
+        Reason.ENDPOINT_REFUSED,
+        Reason.ENDPOINT_MISSING,
+        Reason.STATE_UNAVAILABLE,
+        Reason.BLOCK_REPLACED,
+    ],
+)
 def test_an_endpoints_refusal_explains_the_handlers_own_error(reason):
     assert find_outage(lambda watch: request(watch, "chain", reason=reason.code)) is reason
+
+
+@pytest.mark.parametrize("reason", [Reason.SECRET_MISSING, Reason.HOST_NOT_ALLOWED, Reason.BUSY])
+def test_an_operators_obstacle_explains_the_error_of_an_sdk(reason):
+    assert find_outage(lambda watch: request(watch, reason=reason.code)) is reason
+
+
+@pytest.mark.parametrize(
+    "reason", [Reason.HOST_NOT_DECLARED, Reason.TOO_MANY_READS, Reason.HANDLER_FAILED, Reason.NOT_AHEAD]
+)
+def test_a_request_that_the_handler_may_not_make_is_no_outage(reason):
+    assert find_outage(lambda watch: request(watch, reason=reason.code)) is None
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False])

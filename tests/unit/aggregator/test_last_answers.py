@@ -147,3 +147,50 @@ def test_a_trigger_that_never_came_is_no_outage():
     made = session(opened=False)
     waiting = type(made)(replace(made.terms, started=replace(samples.STARTED, waiting=True)))
     assert waiting.find_miss_cause(END) is MissCause.UNMET
+
+
+@pytest.mark.parametrize(
+    "earlier", [None, Reason.CHAIN_UNREACHABLE, Reason.SECRET_MISSING, Reason.CONDITION_UNMET]
+)
+def test_a_run_that_began_late_and_met_the_deadline_is_no_failure(earlier):
+    made = session()
+    if earlier is not None:
+        refuse(made, range(5), Reason.STILL_WORKING, 2.0)
+        refuse(made, range(5), earlier, END - 5)
+    refuse(made, range(5), Reason.STILL_WORKING, END - 2)
+    refuse(made, range(5), Reason.HANDLER_TIMED_OUT, END)
+    assert made.find_miss_cause(END) is MissCause.OUTAGE
+
+
+@pytest.mark.parametrize(("began_at", "ended_at"), [(2.0, END), (END / 2 + 1, END - 61)])
+def test_a_timeout_is_a_failure_after_half_the_attempt_or_well_before_the_deadline(began_at, ended_at):
+    made = session()
+    refuse(made, range(5), Reason.STILL_WORKING, began_at)
+    for now in (ended_at, END):
+        refuse(made, range(5), Reason.HANDLER_TIMED_OUT, now)
+    assert made.find_miss_cause(END) is MissCause.FAILURE
+
+
+def test_a_chain_read_that_ran_out_of_time_leaves_the_handlers_failure_standing():
+    made = session()
+    refuse(made, [0], Reason.HANDLER_FAILED)
+    refuse(made, [0], Reason.HANDLER_FAILED, END, outage="chain_unreachable")
+    assert made.find_miss_cause(END) is MissCause.FAILURE
+
+
+@pytest.mark.parametrize(
+    ("failures", "unmet_after", "cause"),
+    [
+        pytest.param(["http_failed"], None, MissCause.UNMET, id="one error of the watch's API"),
+        pytest.param(["http_failed"], "http_failed", MissCause.OUTAGE, id="the handler's API was down"),
+        pytest.param([], "http_failed", MissCause.OUTAGE, id="the same, after an aggregator's restart"),
+        pytest.param([None], None, MissCause.FAILURE, id="the handler has failed"),
+        pytest.param([None, "http_failed"], None, MissCause.OUTAGE, id="an error does not hide that"),
+    ],
+)
+def test_a_false_condition_decides_after_an_outage_unless_it_has_held(failures, unmet_after, cause):
+    made = session()
+    for outage in failures:
+        refuse(made, range(5), Reason.HANDLER_FAILED, outage=outage)
+    refuse(made, range(5), Reason.CONDITION_UNMET, END - 5, outage=unmet_after)
+    assert made.find_miss_cause(END) is cause
