@@ -7,66 +7,30 @@ an outage, and costs the event none of its executions. So is a handler's failure
 from collections import Counter
 from collections.abc import Callable, Set
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from math import inf
 
+from aggregator.attempt.refusal_record import RefusalRecord
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.reasons import HANDLER_FAILURE_REASONS, Reason, reason_by_code
+from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.identifiers import Address
 from messages.types import Attestation, Observation, Refusal
 
-AGREEMENT_FAILURES = frozenset({Reason.OUTSIDE_TOLERANCE, Reason.REDUCER_FAILED, Reason.REDUCER_UNKNOWN})
-"""The failures that follow an observation, which an agent resends with every request."""
-FAILURES = (
-    HANDLER_FAILURE_REASONS
-    | AGREEMENT_FAILURES
-    | {
-        Reason.ADDRESS_FORBIDDEN,
-        Reason.CHAIN_NOT_DECLARED,
-        Reason.EVENT_TOO_OLD,
-        Reason.HANDLER_TIMED_OUT,
-        Reason.HOST_NOT_DECLARED,
-        Reason.HTTP_LIMIT_EXCEEDED,
-        Reason.HTTP_REQUEST_INVALID,
-        Reason.INVALID_DEFINITION,
-        Reason.PERFORMER_CRASHED,
-        Reason.SANDBOX_VIOLATION,
-        Reason.SECRET_NOT_ALLOWED,
-        Reason.START_UNAUTHORIZED,
-        Reason.STARTED_BEFORE_EVENT,
-    }
-)
-"""The refusals that the workflow's code or the execution itself causes. Waiting does not cure them."""
-UNMET = frozenset({Reason.CONDITION_UNMET, Reason.CONDITION_RULED_OUT})
-LATE = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
-UNANSWERED_CODES = frozenset({Reason.HTTP_TIMED_OUT.code, Reason.CHAIN_UNREACHABLE.code})
-"""The outages that a run also names if its time has ended during a request to a working server."""
 UNSUBMITTABLE = frozenset({Reason.CERTIFICATE_REJECTED, Reason.TOO_MUCH_GAS})
 """The errors of a submission that another attempt's result would meet too."""
 MIN_FRESH_S, FRESH_REQUESTS = 60.0, 4
 """An answer describes the deadline if it is at most this old, or followed one of this many last requests."""
 
 
-class _Refused(NamedTuple):
-    reason: Reason
-    since: float
-    """The time of the first of the operator's consecutive refusals with this reason, or for a timeout of its run."""
-    at: float
-    is_in_outage: bool
-    """True if the handler has failed, or is still running, after an API or an endpoint was unavailable."""
-
-
 @dataclass(slots=True)
 class LastAnswers:
-    """Each member's latest answer in one attempt. Times are on the event loop's clock."""
+    """The members' answers in one attempt. Times are on the event loop's clock."""
 
     terms: AttemptContext
     submission_error: Reason | None = None
-    _refused: dict[Address, _Refused] = field(default_factory=dict)
-    _failed_by_itself: set[Address] = field(default_factory=set)
-    """The operators that have reported a failure without an outage."""
+    _refused: dict[Address, RefusalRecord] = field(default_factory=dict)
     _signed: dict[Address, bytes] = field(default_factory=dict)
     _requested_at: tuple[float, ...] = ()
 
@@ -79,36 +43,16 @@ class LastAnswers:
         operator = message.operator
         if operator not in self.terms.table.members:
             return
-        before = self._refused.get(operator)
         match message:
             case Attestation():
                 self._refused.pop(operator, None)
                 if not message.slot.tick:
                     self._signed[operator] = message.result
-            case Observation() if before is not None and before.reason not in AGREEMENT_FAILURES:
+            case Observation() if operator in self._refused and not self._refused[operator].has_disagreed:
                 del self._refused[operator]
             case Refusal():
-                self._record_refusal(message, now)
-
-    def _record_refusal(self, message: Refusal, now: float) -> None:
-        reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
-        operator, is_in_outage = message.operator, message.outage is not None
-        before = self._refused.get(operator)
-        if reason in LATE:
-            return
-        if before is not None and before.reason in FAILURES:
-            # An agent that runs a failed handler again says that it is working, and the deadline cuts the last
-            # such run short. Neither says more about the cause than the run that has ended by itself.
-            is_cut_short = reason is Reason.HANDLER_TIMED_OUT or message.outage in UNANSWERED_CODES
-            # Only a `watch` or a waiting function has met the outage, or the agent would still name it.
-            has_recovered = reason in UNMET and not is_in_outage and operator not in self._failed_by_itself
-            if (reason not in FAILURES or is_cut_short) and not has_recovered:
-                return
-        if reason in FAILURES and not is_in_outage:
-            self._failed_by_itself.add(operator)
-        continued = Reason.STILL_WORKING if reason is Reason.HANDLER_TIMED_OUT else reason
-        since = before.since if before is not None and before.reason is continued else now
-        self._refused[operator] = _Refused(reason, since, now, is_in_outage)
+                reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
+                self._refused.setdefault(operator, RefusalRecord()).add(reason, message.outage, now)
 
     def find_cause(self, now: float, is_certified: bool) -> MissCause:
         """Return why the attempt has no result on-chain, given the time at which its deadline passed."""
@@ -116,36 +60,26 @@ class LastAnswers:
             return MissCause.UNMET
         if is_certified:
             return MissCause.FAILURE if self.submission_error in UNSUBMITTABLE else MissCause.OUTAGE
-        if self._rules_out_quorum(self._select(lambda last: last.reason is Reason.PERMANENT_ERROR)):
+        if self._rules_out_quorum(self._select(lambda record: record.has_given_up)):
             return MissCause.PERMANENT
         fresh_since = min((now - MIN_FRESH_S, *self._requested_at))
-        slow_since = now - self.terms.duration_s / 2
-
-        def is_failure(last: _Refused) -> bool:
-            # A run that began late, as after a reboot or an endpoint's error, has not been too slow.
-            if last.reason is Reason.STILL_WORKING:
-                return last.since <= slow_since and last.at >= fresh_since
-            if last.reason is Reason.HANDLER_TIMED_OUT:
-                return last.since <= slow_since or last.at < now - MIN_FRESH_S
-            return last.reason in FAILURES
-
-        failed = self._find_outvoted() | self._select(lambda last: not last.is_in_outage and is_failure(last))
+        failed = self._find_outvoted() | self._select(
+            lambda record: record.is_failure(now, self.terms.duration_s, fresh_since)
+        )
         if self._rules_out_quorum(failed):
             return MissCause.FAILURE
         if wait_of(self.terms.phase) is not None:
             return MissCause.OUTAGE  # Such a wait ends only with a certified result.
-        unmet = self._select(
-            lambda last: last.reason in UNMET and last.at >= fresh_since and not last.is_in_outage
-        )
+        unmet = self._select(lambda record: record.finds_condition_false(fresh_since))
         return MissCause.UNMET if unmet and self._rules_out_quorum(failed | unmet) else MissCause.OUTAGE
 
     @property
     def is_condition_unmet(self) -> bool:
         """True if the operators that last found the condition false rule out a quorum."""
-        return self._rules_out_quorum(self._select(lambda last: last.reason in UNMET))
+        return self._rules_out_quorum(self._select(lambda record: record.finds_condition_false(-inf)))
 
-    def _select(self, matches: Callable[[_Refused], bool]) -> set[Address]:
-        return {operator for operator, last in self._refused.items() if matches(last)}
+    def _select(self, matches: Callable[[RefusalRecord], bool]) -> set[Address]:
+        return {operator for operator, record in self._refused.items() if matches(record)}
 
     def _find_outvoted(self) -> set[Address]:
         """Return the signers of all results but the one with the most stake."""

@@ -2,10 +2,12 @@
 
 import asyncio
 from contextlib import suppress
+from random import Random
 
 import httpx
 import pytest
 from life.launch import HOUR
+from support.effort import share
 
 from agent.node_io import NodeIO
 from aggregator.attempt.last_answers import LastAnswers
@@ -51,9 +53,19 @@ async def raise_an_own_error(ctx):
         raise ValueError("no source has answered")
 
 
-async def limit_the_wait(ctx):
+async def get_once(ctx):
+    return await ctx.http.get(URL)
+
+
+async def get_within_a_limit(ctx):
     async with asyncio.timeout(5):
-        await ctx.http.get(URL)
+        return await ctx.http.get(URL)
+
+
+async def get_in_a_task_group(ctx):
+    async with asyncio.TaskGroup() as group:
+        request = group.create_task(ctx.http.get(URL))
+    return request.result()
 
 
 async def try_three_times(ctx):
@@ -115,25 +127,56 @@ def test_a_claim_is_paid_once_after_an_outage_of_its_api(monkeypatch, broken, as
     play_with(monkeypatch, api, ask, script)
 
 
-@pytest.mark.parametrize(
-    ("ask", "timeout"),
-    [
-        pytest.param(try_three_times, "95s", id="until a deadline just before a block"),
-        pytest.param(limit_the_wait, "1m", id="within the handler's own limit", marks=pytest.mark.soak),
-    ],
-)
-def test_an_api_that_does_not_answer_is_an_outage(monkeypatch, ask, timeout):
+def record_causes(monkeypatch):
     causes, find_cause = [], LastAnswers.find_cause
 
     def record(*arguments):
         causes.append(find_cause(*arguments))
         return causes[-1]
 
+    monkeypatch.setattr(LastAnswers, "find_cause", record)
+    return causes
+
+
+@pytest.mark.parametrize("seed", range(share(60)))
+def test_a_generated_attempt_is_a_failure_only_if_its_api_works(monkeypatch, seed):
+    """The seed chooses the API's fault and latency, the handler's style, the timeout and the event's time."""
+    random, causes, is_down = Random(seed), record_causes(monkeypatch), seed % 3 > 0
+    latency_s, timeout_s = random.choice([0, 0.5, 2, 4]), random.randrange(60, 150)
+    if is_down:
+        faults = [refuse_connections, hang, *(answer_with(status, latency_s) for status in (429, 500, 503))]
+        mix = random.sample(faults, random.choice([1, 1, 2]))
+        api = Api(lambda request: random.choice(mix)(request))
+    else:
+        api = Api(answer_with(404, latency_s))
+    request = random.choice([get_once, get_within_a_limit, try_three_times, get_in_a_task_group])
+
+    async def ask(ctx):
+        (await request(ctx)).raise_for_status()
+
+    async def script(world):
+        await world.stay_awake(random.randrange(12))
+        world.service.emit(1)
+        await world.stay_awake(2 * timeout_s + 120)
+
+    play_with(monkeypatch, api, ask, script, f"{timeout_s}s")
+    assert set(causes) == {MissCause.OUTAGE if is_down else MissCause.FAILURE}
+
+
+@pytest.mark.parametrize(
+    ("ask", "timeout"),
+    [
+        pytest.param(try_three_times, "95s", id="until a deadline just before a block"),
+        pytest.param(get_within_a_limit, "1m", id="within the handler's own limit", marks=pytest.mark.soak),
+    ],
+)
+def test_an_api_that_does_not_answer_is_an_outage(monkeypatch, ask, timeout):
+    causes = record_causes(monkeypatch)
+
     async def script(world):
         world.service.emit(1)
         await world.stay_awake(300)
 
-    monkeypatch.setattr(LastAnswers, "find_cause", record)
     play_with(monkeypatch, Api(hang), ask, script, timeout)
     assert set(causes) == {MissCause.OUTAGE}
 

@@ -1,6 +1,7 @@
 """The cause that a session states for a missed deadline. The stakes are 40, 25, 15, 12 and 8 %."""
 
 from dataclasses import replace
+from itertools import product
 
 import pytest
 from support import samples
@@ -68,14 +69,42 @@ def test_a_minority_cannot_spend_an_execution_while_the_others_are_silent(reason
         (None, Reason.HANDLER_FAILED, "http_timed_out", MissCause.FAILURE),
         ("http_failed", Reason.HANDLER_TIMED_OUT, None, MissCause.OUTAGE),
         (None, Reason.HANDLER_FAILED, "http_failed", MissCause.OUTAGE),
-        ("http_failed", Reason.HANDLER_FAILED, None, MissCause.FAILURE),
+        ("http_failed", Reason.HANDLER_FAILED, None, MissCause.OUTAGE),
+        ("http_timed_out", Reason.HANDLER_FAILED, None, MissCause.FAILURE),
     ],
 )
-def test_the_last_run_that_had_enough_time_decides(first, last_reason, last, cause):
+def test_a_run_that_failed_by_itself_decides_unless_a_server_was_down(first, last_reason, last, cause):
     made = session()
     refuse(made, [0], Reason.HANDLER_FAILED, outage=first)
     refuse(made, [0], last_reason, END, outage=last)
     assert made.find_miss_cause(END) is cause
+
+
+RUNS = {
+    "a bug": (Reason.HANDLER_FAILED, None),
+    "a wrong type": (Reason.HANDLER_WRONG_TYPE, None),
+    "an error status": (Reason.HANDLER_FAILED, "http_failed"),
+    "an endpoint's error": (Reason.HANDLER_FAILED, "state_unavailable"),
+    "a request without an answer": (Reason.HANDLER_FAILED, "http_timed_out"),
+    "cut short in a request": (Reason.HANDLER_TIMED_OUT, "chain_unreachable"),
+    "cut short": (Reason.HANDLER_TIMED_OUT, None),
+    "working": (Reason.STILL_WORKING, None),
+    "waiting": (Reason.STILL_WORKING, "http_timed_out"),
+    "busy": (Reason.BUSY, None),
+    "late": (Reason.DEADLINE_PASSED, None),
+}
+
+
+def test_the_order_of_the_runs_in_an_attempts_last_minute_does_not_matter():
+    for length in (1, 2, 3):
+        for names in product(RUNS, repeat=length):
+            made = session()
+            for now, name in enumerate(names, int(END) - length):
+                refuse(made, [0], RUNS[name][0], float(now), RUNS[name][1])
+            has_bug = not {"a bug", "a wrong type"}.isdisjoint(names)
+            was_down = not {"an error status", "an endpoint's error"}.isdisjoint(names)
+            expected = MissCause.FAILURE if has_bug and not was_down else MissCause.OUTAGE
+            assert made.find_miss_cause(END) is expected, names
 
 
 def test_a_failure_stands_when_its_operator_is_working_again_or_late():
