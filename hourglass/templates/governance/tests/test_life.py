@@ -28,7 +28,8 @@ async def vote_on_minting(life: Life, alice_agrees: bool, period_s: int = HOUR) 
 async def proposal_passes(life: Life) -> None:
     await vote_on_minting(life, alice_agrees=True)
     life.memory["minted"] = life.memory.get("minted", 0) + COINS
-    await life.expect(protocol.totalSupply(), life.memory["minted"], within="65m")
+    # If too many operators are down when voting ends, the proposal waits for the next daily attempt.
+    await life.expect(protocol.totalSupply(), life.memory["minted"], within="25h")
 
 
 async def proposal_fails(life: Life) -> None:

@@ -12,7 +12,8 @@ async def other_vault_earns_more(life: Life) -> None:
     current = await life.call(treasury.main())
     await life.send(VAULTS[current].setRate(0))
     await life.send(VAULTS[1 - current].setRate(4))
-    await life.expect(treasury.main(), 1 - current, within="50h")
+    # The old rates count until the next checkpoint, and a move needs a day after that.
+    await life.expect(treasury.main(), 1 - current, within="80h")
 
 
 def test_nine_days() -> None:
