@@ -124,7 +124,7 @@ def _judge_gas(books):
             yield sent.time, f"a {kind} was not worth its gas"
         # A sender bears the higher tip of a replacement itself.
         usual_price = sent.base_fee_wei + refunded_tip(sent.base_fee_wei)
-        gas = sent.gas_used - books.unmetered_gas * (kind == "DeliverResult")
+        gas = sent.gas_used - books.unmetered_gas * (kind in ("DeliverResult", "Refund"))
         least = LEAST_REIMBURSED * gas * min(sent.price_wei, usual_price)
         most = sent.cost_wei + owed[sent.sender] * (kind == "Refund")
         if kind not in LATER_REIMBURSED and not least <= sent.repaid_wei <= most:

@@ -37,6 +37,7 @@ FEES = FeesConfig.model_validate(DEFAULT_FEES)
 TERMS = FEES.terms(derive_account("AVS").address)
 STALENESS_S = whole_seconds(re.search(r"max_staleness_s: (\w+)", STALENESS)[1])
 """The life of EigenLayer's tables."""
+WORKFLOW = "workflow.py"
 UNTIL_KEEPER = "until-keeper"
 """The keeper template from before `watch`, as existing projects have it."""
 CLAIMS = "claims"
@@ -86,7 +87,7 @@ def write_claims_project(folder: Path) -> None:
 
 
 @cache
-def load_template(name: str, file: str = "workflow.py", edit: tuple = ()) -> Project:
+def load_template(name: str, edit: tuple = ()) -> Project:
     """Load a template with its `funding`, and with its declared feed connected. `edit` replaces a text."""
     with TemporaryDirectory() as parent:  # only a new project has the contracts' ABIs
         folder = copy = Path(parent, NAME_PLACEHOLDER)
@@ -98,9 +99,9 @@ def load_template(name: str, file: str = "workflow.py", edit: tuple = ()) -> Pro
             write_project(copy, name)
             folder = copy if edit else TEMPLATES / name
         if edit:
-            (copy / file).write_text((copy / file).read_text().replace(*edit))
+            (copy / WORKFLOW).write_text((copy / WORKFLOW).read_text().replace(*edit))
         with fresh_imports(folder, LOCAL_CHAIN):
-            module = load_file(folder / file)
+            module = load_file(folder / WORKFLOW)
         funding = yaml.safe_load(uncomment_funding((folder / PROJECT).read_text()))["funding"]
         resolved = replace(ResolvedProject.offline(copy), uses_ecdsa={(None, 1): False})
         entries = {key: resolved.contract(key, spec) for key, spec in resolved.config.contracts.items()}

@@ -302,8 +302,6 @@ class Work:
     done_at: float = inf
     event_at: float = inf
     """The time of the event that causes the work, if one does."""
-    retry_s: int = 0
-    """The wait for the next occurrence, if the template does not retry one that an obstacle has spoiled."""
     within_s: int | None = None
     """The stated time, if it differs from the service's."""
     despite: tuple = ()
@@ -350,7 +348,7 @@ def deadline_of(work: Work, within_s: int, periods) -> float:
         is_excuse = period.cause.is_obstacle and not period.cause.is_one_event
         if is_excuse and period.cause not in work.despite and period.start <= deadline:
             wait_s = period.backoff_s if period.cause in work.backed_off_by else 0
-            deadline = max(deadline, period.end + RESUME_S + within_s + work.retry_s + wait_s)
+            deadline = max(deadline, period.end + RESUME_S + within_s + wait_s)
     return deadline
 
 

@@ -206,8 +206,7 @@ class Status:
                     shown_at = oracle.deadline_of(work, service.within_s, periods) + oracle.NOTICE_S
                 is_overdue = shown_at < time < work.done_at
                 is_resuming = any(
-                    period.cause.is_obstacle
-                    and period.end <= time <= period.end + oracle.RESUME_S + work.retry_s
+                    period.cause.is_obstacle and period.end <= time <= period.end + oracle.RESUME_S
                     for period in periods
                 )
                 is_ineffective = codes & set(oracle.NEED_REMAINS.codes.split()) or any(

@@ -58,10 +58,10 @@ def case(label, name, *episodes, is_in_ci=True, **options):
             ("trader_brings_new_prices", ("a source is slow", 0, 2 * MINUTE)),
         ),
         case(
-            "governance at 100 gwei, twice in a day",
+            "governance at 100 gwei, and without a quorum on the same day",
             "governance",
-            ("proposal_passes", SPIKE),
-            ("proposal_passes",),
+            ("vote_lasts_an_hour", SPIKE),
+            ("proposal_passes", ("half of the operators are down", 50 * MINUTE, 20 * MINUTE)),
             operators=1,
         ),
         case("fraud desk at 100 gwei", "fraud-desk", ("thief_hides_among_customers", SPIKE), operators=1),

@@ -87,8 +87,15 @@ def let_operators_leave(count):
         leaving = random.sample(world.operators, count)
         judge.truth.retired.update(leaving)
         await judge.tables.remove(leaving)
-        if 3 * count >= len(world.operators):  # Running attempts need a new table.
-            world.obstacles.past_and_present.append(Obstacle(now(), now() + BLOCK_S))
+        is_quorum_gone = 3 * count >= len(world.operators)
+        waits = judge.truth.long_waits if is_quorum_gone else ()
+        if (
+            is_quorum_gone
+        ):  # Running attempts need a new table, which a long wait gets only with its next attempt.
+            end = max([now() + BLOCK_S, *(attempt.deadline for attempt in waits)])
+            world.obstacles.past_and_present.append(Obstacle(now(), end))
+            if waits:
+                judge.truth.periods.append(oracle.Period(oracle.VOTE_STRANDED, now(), end))
         async with switched_off(leaving):
             yield
         judge.truth.retired.clear()

@@ -36,6 +36,7 @@ class Judge(Observer):
         self._seed = seed
         self._trace = trace
         self._wakes = [0]
+        self._caught_up_at = 0
         self._firing = set()
         self._top_ups = 0
 
@@ -80,6 +81,12 @@ class Judge(Observer):
             for attempt in execution.attempts.values()
             if attempt.phase.is_stream
         }
+        self._caught_up_at = max(self._caught_up_at, self._wakes[-1] + BLOCK_S)
+        for ticks in running.values() if not self.truth.is_blocked else ():
+            # Endpoints have pruned the block of a slow tick that began in the skip, so nodes need the next tick.
+            tick = ticks.tick_at(EPOCH + self._wakes[-1])
+            if ticks.interval_s > oracle.RESUME_S and tick > ticks.tick_at(EPOCH + now()):
+                self._caught_up_at = ticks.due_time(tick + 1) - EPOCH + MINUTE
         for operator in (operator for operator in self.world.operators if operator.node is not None):
             can_work = is_online(operator) and not self.truth.is_blocked
             count_ticks(operator.node, running, EPOCH + now(), seconds, can_work)
@@ -154,7 +161,8 @@ class Judge(Observer):
         while True:
             await self._wait_for_slot()
             is_due = now() >= evaluated_at + MINUTE - 1 or self.alerts.has_pending
-            if is_due and now() > self._wakes[-1] + BLOCK_S:
+            awake_from = self._wakes[-1] + BLOCK_S if self.truth.is_blocked else self._caught_up_at
+            if is_due and now() > awake_from:
                 evaluated_at = now()
                 await self._evaluate_alerts()
 

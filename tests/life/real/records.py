@@ -13,7 +13,7 @@ from hourglass.testing.life.units import EPOCH
 from hourglass.workflow.execution import events as steps
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.streams.series import interval_of
-from life import pay
+from life import bill, oracle, pay
 from life.books import Books, Ended, Entry, Sent, Stream, sum_withdrawals
 from life.chain import now
 from life.launch import BLOCK_S, MINUTE
@@ -132,9 +132,15 @@ class Records:
                 case steps.WorkflowCompleted() | steps.WorkflowFailed() | steps.WorkflowCancelled():
                     streams = list(self._streams.pop(event.execution_id, {}).values())
                     self.books.ended.append(Ended(event.execution_id, time, base_fee_wei, streams))
-                    if streams and not all(machine.is_running for machine in self.world.aggregators):
-                        wake_at(self.world, time + 2 * MINUTE)  # A backup's turn for a recount comes later.
+                    if any(self._may_need_recount(stream) for stream in streams):
+                        wake_at(self.world, time + 2 * MINUTE)  # A backup's turn comes after the leader's.
         return events
+
+    def _may_need_recount(self, stream):
+        return any(
+            end > stream.start
+            for _, end in self.books.periods_of(oracle.NODE_DOWN, oracle.OPERATOR_GONE, *bill.WITHOUT_TICKS)
+        )
 
     def _record_attempt(self, event, time):
         id = event.execution_id

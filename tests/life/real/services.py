@@ -89,7 +89,8 @@ class Service:
             template.live = record_life
             (test,) = (value for name, value in vars(template).items() if name.startswith("test_"))
             test()
-        further = [bind(story, template) for story in self.further_stories]
+        bound = {story: bind(story, template) for story in self.further_stories}
+        further = [bound[story] for story in self.further_stories]
         return [*own * self.repeats, *further], options.get("invariant", self.invariant), template
 
 
@@ -101,7 +102,7 @@ SERVICES = {
     ),
     "security-monitor": Service((stories.thief_strikes_twice,)),
     "yield": Service(),
-    "governance": Service((stories.vote_outlasts_an_attempt,)),
+    "governance": Service((stories.vote_lasts_an_hour, stories.vote_outlasts_an_attempt)),
     "fraud-desk": Service((stories.thief_hides_among_customers,), 2),
     "price-oracle": Service(
         (

@@ -86,10 +86,19 @@ async def thief_strikes_twice(life, template):
     await template.thief_withdraws(life)
 
 
-async def vote_outlasts_an_attempt(life, template):
-    await template.vote_on_minting(life, alice_agrees=True, period_s=30 * HOUR)
+async def pass_a_proposal(life, template, period_s):
+    await template.vote_on_minting(life, alice_agrees=True, period_s=period_s)
     life.memory["minted"] = life.memory.get("minted", 0) + template.COINS
-    await life.expect(template.protocol.totalSupply(), life.memory["minted"], within="30h15m")
+    await life.expect(template.protocol.totalSupply(), life.memory["minted"], within=period_s + 5 * MINUTE)
+
+
+async def vote_lasts_an_hour(life, template):
+    """Unlike the template's story, this one allows the next attempt only where `truth.py` knows a cause."""
+    await pass_a_proposal(life, template, HOUR)
+
+
+async def vote_outlasts_an_attempt(life, template):
+    await pass_a_proposal(life, template, 30 * HOUR)
 
 
 # ── Prices ──

@@ -2,19 +2,24 @@
 
 from collections import Counter, defaultdict
 from contextlib import contextmanager
+from dataclasses import replace
 from math import inf
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount
 from hourglass.chain.transactions.pricing import refunded_tip
+from hourglass.testing.life.obstacles import Obstacle
 from hourglass.testing.life.units import EPOCH
 from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.schedules.terms import occurrences_per_day
 from life import funds, oracle
 from life.chain import now
 from life.feed import UPDATE_GAS
-from life.launch import BLOCK_S, DAY
+from life.launch import BLOCK_S, DAY, MINUTE
 from life.real.contracts import view, view_vault
 from life.services import HALT_FUNDS_WEI
+
+VOTE_UNSIGNED = replace(oracle.VOTE_STRANDED, named_by=None)
+"""The alert about the stopped nodes has named the cause."""
 
 
 class Truth:
@@ -30,12 +35,23 @@ class Truth:
         self.races = []
         self._log = log
         self._stated = []
+        self._stranded = []
         self._has_missed_phases = False
         self._money = Money(world)
 
     @property
     def is_blocked(self):
         return any(cause.is_obstacle and not cause.is_in_target for cause in self.current)
+
+    @property
+    def long_waits(self):
+        """The open attempts that keep their table for a day or more, such as a vote's."""
+        attempts = (
+            attempt for execution in self.world.history.running for attempt in execution.attempts.values()
+        )
+        return [
+            attempt for attempt in attempts if not attempt.phase.is_stream and attempt.phase.timeout_s >= DAY
+        ]
 
     @contextmanager
     def having(self, cause):
@@ -65,6 +81,19 @@ class Truth:
                 self.races.append(now() - BLOCK_S)
             self._log(f"now: {cause.name}")
         self.tables.observe(causes.keys())
+        self._record_stranded_votes()
+
+    def _record_stranded_votes(self):
+        """Operators that are down when a long wait ends do not sign its attempt, as docs/limitations.md says."""
+        operators = self.world.operators
+        if 3 * sum(operator.is_running for operator in operators) > 2 * len(operators):
+            return
+        ends = (time for execution in self.world.history.running for time in execution.awaited_times)
+        if any(abs(now() - time) < 2 * MINUTE for time in ends):
+            for attempt in (attempt for attempt in self.long_waits if attempt not in self._stranded):
+                self._stranded.append(attempt)
+                self.world.obstacles.past_and_present.append(Obstacle(now(), attempt.deadline))
+                self.periods.append(oracle.Period(VOTE_UNSIGNED, now(), attempt.deadline))
 
     def _record_absences(self):
         for operator in self.world.operators:
@@ -99,6 +128,12 @@ class Truth:
             oracle.NO_QUORUM: 3 * online <= 2 * len(members) or not any(map(is_online, world.aggregators)),
             oracle.OPERATORS_LEFT: self.tables.has_just_shrunk,
             oracle.OPERATOR_GONE: bool(self.retired),
+            oracle.VOTE_UNCOVERED: any(
+                end > attempt.started_at
+                for attempt in self.long_waits
+                for periods in self.absent_periods.values()
+                for _, end in periods[-1:]
+            ),
             oracle.TABLE_TOO_OLD: now() - self.tables.latest_at > self.tables.usable_age_s,
             oracle.SOURCES_DOWN if has_streams else oracle.HANDLER_FAILS: world.apis.failure is not None,
             **self.tables.causes(),
