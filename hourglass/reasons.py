@@ -1866,6 +1866,12 @@ HANDLER_FAILURE_REASONS = frozenset(
     }
 )
 """Failures of the workflow's own code, which are expected to recur with the same inputs."""
+UNAVAILABLE_REASONS = frozenset(
+    {Reason.BLOCK_REPLACED, *(reason for reason in Reason if reason.fault in (Fault.WORLD, Fault.OPERATOR))}
+) - {Reason.PERFORMER_CRASHED}
+"""The errors that no change to the handler would cure. A crash is not among them, because the handler can cause one."""
+UNANSWERED_REASONS = frozenset({Reason.HTTP_TIMED_OUT, Reason.CHAIN_UNREACHABLE})
+"""The outages that a handler's run also names if its time has ended during a request to a working server."""
 
 
 CANNOT_SPECULATE_REASONS = frozenset({Reason.NOT_AHEAD, Reason.TABLE_UNAVAILABLE, Reason.UNKNOWN_EXECUTION})

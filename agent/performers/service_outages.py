@@ -10,18 +10,18 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.errors import HandlerError
-from hourglass.reasons import Fault, Reason, reason_by_code
+from hourglass.reasons import UNANSWERED_REASONS, UNAVAILABLE_REASONS, Reason, reason_by_code
 
 Message = dict[str, Any]
 Service = Callable[[Any], Awaitable[Message]]
 
-UNAVAILABLE_REASONS = frozenset(
-    {Reason.BLOCK_REPLACED, *(reason for reason in Reason if reason.fault in (Fault.WORLD, Fault.OPERATOR))}
-)
-"""The errors of a request that no change to the handler would cure."""
 UNAVAILABLE_STATUSES = frozenset({408, 429, 500, 502, 503, 504, *range(520, 531)})
 """The statuses of a server that is down or overloaded. A CDN answers 520 to 530 while its origin is."""
-EXPLAINED_REASONS = frozenset({Reason.HANDLER_FAILED, Reason.HANDLER_TIMED_OUT, Reason.HANDLER_WRONG_TYPE})
+EXPLAINED_REASONS = UNAVAILABLE_REASONS | {
+    Reason.HANDLER_FAILED,
+    Reason.HANDLER_TIMED_OUT,
+    Reason.HANDLER_WRONG_TYPE,
+}
 """The failures that an outage can cause. A handler that looks for its value in an error page may return None."""
 MIN_SILENCE_S = 1.0
 """The age from which an unanswered request shows an outage. A younger one was merely in flight when the run ended."""
@@ -54,7 +54,7 @@ class OutageWatch:
             try:
                 answer = await serve(request)
             except asyncio.CancelledError:
-                self._outage = _judge_silence(*entry) or self._outage
+                self._outage = _prefer_certain(self._outage, _judge_silence(*entry))
                 raise
             finally:
                 self._unanswered.remove(entry)
@@ -65,7 +65,9 @@ class OutageWatch:
 
     def find_outage(self) -> Reason | None:
         """Return the reason of a request that has found its server unavailable so far, or None."""
-        return (_judge_silence(*self._unanswered[0]) if self._unanswered else None) or self._outage
+        return _prefer_certain(
+            self._outage, _judge_silence(*self._unanswered[0]) if self._unanswered else None
+        )
 
     @contextmanager
     def explaining_errors(self) -> Iterator[None]:
@@ -81,7 +83,12 @@ class OutageWatch:
         if answer.get("status") in UNAVAILABLE_STATUSES:
             self._outage = Reason.HTTP_FAILED
         elif (reason := reason_by_code(answer.get("reason", ""))) in UNAVAILABLE_REASONS:
-            self._outage = reason
+            self._outage = _prefer_certain(self._outage, reason)
+
+
+def _prefer_certain(earlier: Reason | None, later: Reason | None) -> Reason | None:
+    """Return the later outage, unless it is only a request without an answer, which proves less."""
+    return (earlier or later) if later is None or later in UNANSWERED_REASONS else later
 
 
 def _judge_silence(service: str, sent_at: float) -> Reason | None:

@@ -21,7 +21,7 @@ from messages.types import Attestation, Observation, Refusal
 UNSUBMITTABLE = frozenset({Reason.CERTIFICATE_REJECTED, Reason.TOO_MUCH_GAS})
 """The errors of a submission that another attempt's result would meet too."""
 MIN_FRESH_S, FRESH_REQUESTS = 60.0, 4
-"""An answer describes the deadline if it is at most this old, or followed one of this many last requests."""
+"""An answer still describes its operator if it is at most this old, or followed one of this many last requests."""
 
 
 @dataclass(slots=True)
@@ -52,7 +52,8 @@ class LastAnswers:
                 del self._refused[operator]
             case Refusal():
                 reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
-                self._refused.setdefault(operator, RefusalRecord()).add(reason, message.outage, now)
+                record = self._refused.setdefault(operator, RefusalRecord())
+                record.add(reason, message.outage, now, self._find_fresh_since(now))
 
     def find_cause(self, now: float, is_certified: bool) -> MissCause:
         """Return why the attempt has no result on-chain, given the time at which its deadline passed."""
@@ -62,7 +63,7 @@ class LastAnswers:
             return MissCause.FAILURE if self.submission_error in UNSUBMITTABLE else MissCause.OUTAGE
         if self._rules_out_quorum(self._select(lambda record: record.has_given_up)):
             return MissCause.PERMANENT
-        fresh_since = min((now - MIN_FRESH_S, *self._requested_at))
+        fresh_since = self._find_fresh_since(now)
         failed = self._find_outvoted() | self._select(
             lambda record: record.is_failure(now, self.terms.duration_s, fresh_since)
         )
@@ -77,6 +78,9 @@ class LastAnswers:
     def is_condition_unmet(self) -> bool:
         """True if the operators that last found the condition false rule out a quorum."""
         return self._rules_out_quorum(self._select(lambda record: record.finds_condition_false(-inf)))
+
+    def _find_fresh_since(self, now: float) -> float:
+        return min((now - MIN_FRESH_S, *self._requested_at))
 
     def _select(self, matches: Callable[[RefusalRecord], bool]) -> set[Address]:
         return {operator for operator, record in self._refused.items() if matches(record)}

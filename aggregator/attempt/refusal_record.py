@@ -7,7 +7,7 @@ shows the cause. Each one only adds facts, so the verdict does not depend on whi
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from hourglass.reasons import HANDLER_FAILURE_REASONS, Reason
+from hourglass.reasons import HANDLER_FAILURE_REASONS, UNANSWERED_REASONS, Reason
 
 AGREEMENT_FAILURES = frozenset({Reason.OUTSIDE_TOLERANCE, Reason.REDUCER_FAILED, Reason.REDUCER_UNKNOWN})
 """The failures that follow an observation, which an agent resends with every request."""
@@ -33,8 +33,7 @@ FAILURES = (
 """The refusals that the workflow's code or the execution itself causes. Waiting does not cure them."""
 UNMET = frozenset({Reason.CONDITION_UNMET, Reason.CONDITION_RULED_OUT})
 LATE = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
-UNANSWERED_CODES = frozenset({Reason.HTTP_TIMED_OUT.code, Reason.CHAIN_UNREACHABLE.code})
-"""The outages that a run also names if its time has ended during a request to a working server."""
+UNANSWERED_CODES = frozenset(reason.code for reason in UNANSWERED_REASONS)
 CUT_SHORT_S = 60.0
 """A run that times out this close to the deadline may have been ended by the deadline, and not by its own limit."""
 
@@ -64,12 +63,14 @@ class RefusalRecord:
     _first_timeout: Answer | None = None
     """The first run that has timed out while its servers answered."""
 
-    def add(self, reason: Reason, outage: str | None, now: float) -> None:
+    def add(self, reason: Reason, outage: str | None, now: float, fresh_since: float) -> None:
         """Record a refusal, given the code of the outage that it names."""
         if reason in LATE:
             return
         continued = Reason.STILL_WORKING if reason is Reason.HANDLER_TIMED_OUT else reason
-        since = self.latest.since if self.latest is not None and self.latest.reason is continued else now
+        # An operator that has been silent may have rebooted and begun another run.
+        before = self.latest if self.latest is not None and self.latest.at >= fresh_since else None
+        since = before.since if before is not None and before.reason is continued else now
         self.latest = Answer(reason, since, now, outage is not None)
         self.has_given_up |= reason is Reason.PERMANENT_ERROR
         self.has_disagreed |= reason in AGREEMENT_FAILURES

@@ -11,7 +11,9 @@ from support.effort import share
 
 from agent.node_io import NodeIO
 from aggregator.attempt.last_answers import LastAnswers
-from hourglass import Call, Context, Workflow
+from hourglass import Call, Context, Workflow, price_above
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.workflow.execution.miss_causes import MissCause
 from outages.outcomes import ABANDONED, describe, is_unhealthy
@@ -211,3 +213,50 @@ def test_an_api_that_rejects_the_request_costs_three_executions(monkeypatch):
         assert len(world.executions) == 3
 
     play_with(monkeypatch, Api(answer_with(404, after_s=3)), check_status, script)
+
+
+def watcher(watch):
+    workflow = Workflow("watcher", operator_set=1, threshold="66.67%", hosts=["claims.example"])
+    workflow.on_event(cover, cover.Opened)
+
+    @workflow.conditional(when=price_above(50), watch=watch, timeout="70s", attempts=1, **OWED)
+    async def pay(ctx: Context) -> Call:
+        return cover.pay(id_of(ctx))
+
+    return workflow
+
+
+def find_first_cause(monkeypatch, api, build):
+    causes = record_causes(monkeypatch)
+
+    async def script(world):
+        world.service.emit(1)
+        await world.stay_awake(150)
+
+    monkeypatch.setattr("outages.rig.EventService.serve_http", api.serve, raising=False)
+    play(build, script)
+    return causes[0]
+
+
+@pytest.mark.parametrize("latency_s", [5, *(pytest.param(each, marks=pytest.mark.soak) for each in (3, 8))])
+def test_a_slow_watch_that_finds_its_condition_false_is_no_outage(monkeypatch, latency_s):
+    async def watch(ctx: Context) -> int:
+        await get_once(ctx)
+        return 0
+
+    api = Api(answer_with(200, latency_s))
+    assert find_first_cause(monkeypatch, api, lambda: watcher(watch)) is MissCause.UNMET
+
+
+def test_a_condition_that_held_only_while_the_endpoints_lacked_the_state_is_an_outage(monkeypatch):
+    failed_at = []
+
+    async def watch(ctx: Context) -> int:
+        return 0 if failed_at and asyncio.get_running_loop().time() > failed_at[0] + 20 else 100
+
+    async def lack_the_state(*_arguments):
+        failed_at.append(asyncio.get_running_loop().time())
+        raise HandlerError(Reason.STATE_UNAVAILABLE)
+
+    monkeypatch.setattr(DirectPerformer, "perform", lack_the_state)
+    assert find_first_cause(monkeypatch, Api(None), lambda: watcher(watch)) is MissCause.OUTAGE

@@ -179,6 +179,42 @@ def test_a_condition_that_held_while_the_handlers_api_was_down_names_that_outage
     assert [each.outage for each in unmet] == [None, "http_failed", "http_failed"]
 
 
+@pytest.mark.parametrize(
+    ("reason", "outage"),
+    [
+        (Reason.STATE_UNAVAILABLE, "state_unavailable"),
+        (Reason.CHAIN_UNREACHABLE, "chain_unreachable"),
+        (Reason.SECRET_MISSING, "secret_missing"),
+        (Reason.PERFORMER_UNREACHABLE, "performer_unreachable"),
+        (Reason.PERFORMER_CRASHED, None),
+        (Reason.HANDLER_FAILED, None),
+        (Reason.NOT_AHEAD, None),
+    ],
+)
+def test_a_condition_that_held_while_the_operator_could_not_run_the_handler_names_that_outage(
+    reason: Reason, outage: str | None
+) -> None:
+    operator = Operator(evidence(PhaseType.CONDITIONAL), run_handler=Rejection(reason))
+    for outcome in (ConditionMet(), Rejection(Reason.CONDITION_UNMET)):
+        operator.outcomes["evaluate_condition"] = outcome
+        operator.receive(REQUEST)
+    assert operator.refusals == [reason.code, Reason.CONDITION_UNMET.code]
+    assert operator.published[-1].outage == outage
+
+
+def test_an_operator_says_that_it_is_working_only_once_a_false_condition_has_come_true() -> None:
+    unmet = Rejection(Reason.CONDITION_UNMET)
+    operator = Operator(evidence(PhaseType.CONDITIONAL), evaluate_condition=unmet, run_handler=WAITS)
+    operator.receive(REQUEST)
+    operator.outcomes["evaluate_condition"] = WAITS
+    check = operator.receive(REQUEST)
+    operator.receive(REQUEST)
+    assert operator.refusals == [Reason.CONDITION_UNMET.code]
+    check.resume(ConditionMet())
+    operator.receive(REQUEST)
+    assert operator.refusals == [Reason.CONDITION_UNMET.code, Reason.STILL_WORKING.code]
+
+
 def test_a_request_that_wants_others_only_is_left_to_them() -> None:
     operator = Operator()
     operator.receive(samples.request(wanted=(samples.OPERATORS[1],)))

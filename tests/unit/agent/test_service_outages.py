@@ -99,3 +99,19 @@ def test_a_request_that_the_handler_gave_up_is_an_outage_unless_it_was_just_sent
 
 def test_a_slow_answer_is_no_outage():
     assert find_outage(lambda watch: request(watch, after_s=20, status=404)) is None
+
+
+@pytest.mark.parametrize("reason", [Reason.STATE_UNAVAILABLE, Reason.RATE_LIMITED, Reason.SECRET_MISSING])
+def test_an_error_that_the_handler_does_not_replace_is_named_too(reason):
+    assert find_outage(lambda watch: request(watch, reason=reason.code), reason) is reason
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_a_later_request_without_an_answer_does_not_hide_an_error_status(is_open):
+    async def script(watch):
+        await request(watch, status=503)
+        task = asyncio.create_task(request(watch, after_s=30 if is_open else 1, reason="http_timed_out"))
+        await asyncio.sleep(2)
+        return task
+
+    assert find_outage(script) is Reason.HTTP_FAILED

@@ -200,6 +200,18 @@ def test_a_timeout_is_a_failure_after_half_the_attempt_or_well_before_the_deadli
     assert made.find_miss_cause(END) is MissCause.FAILURE
 
 
+@pytest.mark.parametrize("last", [Reason.STILL_WORKING, Reason.HANDLER_TIMED_OUT])
+@pytest.mark.parametrize(("is_rebooted", "cause"), [(True, MissCause.OUTAGE), (False, MissCause.FAILURE)])
+def test_the_time_of_a_reboot_does_not_count_as_the_handlers(last, is_rebooted, cause):
+    made = session()
+    for now in range(0, int(END), 15):
+        made.receive(TimerFired(0.0), float(now))
+        if not (is_rebooted and 0 < now < END - 20):
+            refuse(made, range(5), Reason.STILL_WORKING, now + 1.0)
+    refuse(made, range(5), last, END)
+    assert made.find_miss_cause(END) is cause
+
+
 def test_a_chain_read_that_ran_out_of_time_leaves_the_handlers_failure_standing():
     made = session()
     refuse(made, [0], Reason.HANDLER_FAILED)
