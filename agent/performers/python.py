@@ -32,6 +32,7 @@ from agent.performers.python_messages import (
     permitted_reason,
 )
 from agent.performers.python_process import PythonProcess, start_process
+from agent.performers.service_outages import HandlerErrorInOutage, OutageWatch
 from agent.performers.source_files import find_hidden_rules, hash_projects, hash_sources
 from agent.sandbox.confinement import Confinement, require_confined
 from agent.sandbox.metering import metered
@@ -293,9 +294,10 @@ class PythonPerformer:
             return await self._request(
                 definition,
                 timeout_s,
-                {name: work.outages.wrap(name, serve) for name, serve in services.items()},
+                services,
                 request | build_worker_request(work),
                 work.report_dropped,
+                work.outages,
             )
 
     async def _request(
@@ -305,6 +307,7 @@ class PythonPerformer:
         services: Mapping[str, Service],
         request: dict[str, Any],
         report_dropped: Callable[[str], None] | None = None,
+        outages: OutageWatch | None = None,
     ) -> Value:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
@@ -316,7 +319,7 @@ class PythonPerformer:
         request_id = next(self._ids)
         future = worker.request({"id": request_id, "workflow": index, **request})
         try:
-            with worker.calls.serving(request_id, services) as calls:
+            with worker.calls.serving(request_id, services, outages) as calls:
                 response = await self._time_limits.wait(future, deadline - loop.time())
         except TimeoutError as error:
             await self._cancel(worker, request_id)
@@ -407,7 +410,8 @@ class PythonPerformer:
                 # A release's files never change, so the failure keeps its own reason.
                 raise HandlerError(error.reason, error.detail) from error
             # The code loaded at agent startup, so a failure now is the operator's fault, not the workflow author's.
-            raise HandlerError(Reason.PERFORMER_CRASHED, error.detail) from error
+            crash = HandlerError(Reason.PERFORMER_CRASHED, error.detail)
+            raise HandlerErrorInOutage(crash, Reason.WORKER_CANNOT_START) from error
         if not worker.alive:
             raise HandlerError(
                 Reason.PERFORMER_CRASHED, "The worker process exited immediately after its restart."

@@ -10,6 +10,7 @@ from typing import Any
 import structlog
 
 from agent.performers.python_messages import Message, ServiceCall
+from agent.performers.service_outages import OutageWatch
 from agent.sandbox.metering import metered
 from agent.sandbox.quota import Quota
 from hourglass.reasons import Reason, reason_by_code
@@ -38,6 +39,7 @@ class RequestCalls:
     """The services that one request's handler may call, and its calls so far."""
 
     services: Mapping[str, Service]
+    outages: OutageWatch
     tasks: set[asyncio.Task[None]] = field(default_factory=set)
     reasons: frozenset[Reason] = frozenset()
 
@@ -58,9 +60,11 @@ class CallServer:
     _open_bytes: int = 0
 
     @contextmanager
-    def serving(self, request: int, services: Mapping[str, Service]) -> Iterator[RequestCalls]:
+    def serving(
+        self, request: int, services: Mapping[str, Service], outages: OutageWatch | None = None
+    ) -> Iterator[RequestCalls]:
         """Serve the request's calls for the duration of the context. Unfinished calls are cancelled on exit."""
-        calls = self._requests[request] = RequestCalls(services)
+        calls = self._requests[request] = RequestCalls(services, outages or OutageWatch())
         try:
             yield calls
         finally:
@@ -96,7 +100,9 @@ class CallServer:
         self._open_bytes -= size
 
     async def _serve(self, call: ServiceCall, calls: RequestCalls) -> None:
-        await metered(self._perform(call, calls), self.quota)
+        # This includes the wait for a slot, because the requests to a silent server can occupy all of them.
+        with calls.outages.awaiting_answer(call.service):
+            await metered(self._perform(call, calls), self.quota)
 
     async def _perform(self, call: ServiceCall, calls: RequestCalls) -> None:
         slot = self.slots.setdefault(call.service, asyncio.Semaphore(MAX_CONCURRENT_CALLS))
@@ -104,6 +110,7 @@ class CallServer:
         async with nullcontext() if call.service == "chain" and is_block_choice(call.arguments) else slot:
             try:
                 answer = await calls.services[call.service](call.arguments)
+                calls.outages.record_answer(answer)
             except Exception as error:
                 # Always respond, or the handler would wait until it times out. Log once per request, because hostile
                 # arguments can cause this at will.

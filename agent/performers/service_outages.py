@@ -28,7 +28,7 @@ MIN_SILENCE_S = 1.0
 
 
 class HandlerErrorInOutage(HandlerError):
-    """Raised if a handler has failed or timed out after one of its requests found a server unavailable."""
+    """Raised if a handler has failed or timed out while a server or its own process was unavailable."""
 
     def __init__(self, error: HandlerError, outage: Reason) -> None:
         super().__init__(error.reason, error.detail)
@@ -49,19 +49,25 @@ class OutageWatch:
         """Return the service with this name, "http" or "chain", with its answers watched."""
 
         async def serve_watched(request: Any) -> Message:
-            entry = name, asyncio.get_running_loop().time()
-            self._unanswered.append(entry)
-            try:
+            with self.awaiting_answer(name):
                 answer = await serve(request)
-            except asyncio.CancelledError:
-                self._outage = _prefer_certain(self._outage, _judge_silence(*entry))
-                raise
-            finally:
-                self._unanswered.remove(entry)
-            self._record(answer)
+                self.record_answer(answer)
             return answer
 
         return serve_watched
+
+    @contextmanager
+    def awaiting_answer(self, service: str) -> Iterator[None]:
+        """Count a request as unanswered for the duration of the context."""
+        entry = service, asyncio.get_running_loop().time()
+        self._unanswered.append(entry)
+        try:
+            yield
+        except asyncio.CancelledError:
+            self._outage = _prefer_certain(self._outage, _judge_silence(*entry))
+            raise
+        finally:
+            self._unanswered.remove(entry)
 
     def find_outage(self) -> Reason | None:
         """Return the reason of a request that has found its server unavailable so far, or None."""
@@ -79,7 +85,8 @@ class OutageWatch:
                 raise
             raise HandlerErrorInOutage(error, outage) from error.__cause__
 
-    def _record(self, answer: Message) -> None:
+    def record_answer(self, answer: Message) -> None:
+        """Record the outage that a service's answer shows, if any."""
         if answer.get("status") in UNAVAILABLE_STATUSES:
             self._outage = Reason.HTTP_FAILED
         elif (reason := reason_by_code(answer.get("reason", ""))) in UNAVAILABLE_REASONS:

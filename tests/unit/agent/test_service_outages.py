@@ -2,12 +2,18 @@
 
 import asyncio
 from contextlib import suppress
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from support.waiting import on_virtual_time
 
+from agent.performers.port import PerformerCall
+from agent.performers.python import PythonPerformer
+from agent.performers.python_calls import MAX_CONCURRENT_CALLS, CallServer
+from agent.performers.python_messages import ServiceCall
 from agent.performers.service_outages import OutageWatch
-from hourglass.errors import HandlerError
+from hourglass.certificate.slots import ContractKind
+from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 
 
@@ -115,3 +121,49 @@ def test_a_later_request_without_an_answer_does_not_hide_an_error_status(is_open
         return task
 
     assert find_outage(script) is Reason.HTTP_FAILED
+
+
+def prepare_runs(monkeypatch, worker):
+    """Return a function that runs a handler whose API never answers, and returns its error and outage."""
+
+    async def hang(*_arguments):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr("agent.performers.python.build_worker_request", lambda _work: {})
+    monkeypatch.setattr(PythonPerformer, "_serve_http", hang)
+    monkeypatch.setattr(PythonPerformer, "_cancel", AsyncMock())
+    performer = PythonPerformer((), {}, Mock(), _workflow_indices={b"": 0}, _worker=worker)
+
+    async def run(timeout_s):
+        work = Mock(PerformerCall, definition_hash=b"", kind=ContractKind.PHASE, chain=None)
+        work.outages = OutageWatch()
+        with pytest.raises(HandlerError) as raised:
+            await performer.perform(work, timeout_s)
+        return raised.value.reason, getattr(raised.value, "outage", None)
+
+    return run
+
+
+@on_virtual_time
+async def test_a_request_that_waits_behind_those_to_a_silent_api_is_unanswered_too(monkeypatch):
+    calls = CallServer(Mock(), AsyncMock(), {})
+
+    def start_handler(message):
+        loop = asyncio.get_running_loop()
+        loop.call_soon(calls.begin, ServiceCall(message["id"], 0, "http", None), 1)
+        return loop.create_future()
+
+    run = prepare_runs(monkeypatch, Mock(calls=calls, request=start_handler))
+    backlog = asyncio.gather(*(run(30) for _ in range(MAX_CONCURRENT_CALLS)))
+    await asyncio.sleep(1)
+    assert {await run(10), *await backlog} == {(Reason.HANDLER_TIMED_OUT, Reason.HTTP_TIMED_OUT)}
+
+
+@on_virtual_time
+async def test_a_worker_that_the_operator_cannot_start_again_is_an_outage(monkeypatch):
+    error = ConfigError(
+        Reason.PERFORMER_CRASHED, "The worker process cannot be started: Too many open files."
+    )
+    monkeypatch.setattr(PythonPerformer, "_start", AsyncMock(side_effect=error))
+    run = prepare_runs(monkeypatch, None)
+    assert await run(10) == (Reason.PERFORMER_CRASHED, Reason.WORKER_CANNOT_START)
