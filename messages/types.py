@@ -250,6 +250,9 @@ class Attestation:
     """The milliseconds that the author's code took. It is unsigned, and tells slow code from a queue."""
 
 
+CONDITION_STEP = "condition"
+
+
 @dataclass(frozen=True, slots=True)
 class Refusal:
     """Reports why an operator does not sign. A refusal is not binding: the operator may still sign later."""
@@ -268,3 +271,5 @@ class Refusal:
     """The reason code of a request that found its server unavailable, if the code has failed or is still running.
     With `condition_unmet`, the handler has failed in this way while the condition held.
     """
+    step: str | None = None
+    """`condition` if the check of the phase's condition has failed, so that its handler has not run."""

@@ -203,6 +203,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "omitted": optional_codec(list_codec(CERTIFIED_TICK, MAX_TICKS)),
             "frames": optional_codec(text_codec(MAX_FRAMES_CHARACTERS)),
             "outage": optional_codec(text_codec(MAX_CODE_CHARACTERS)),
+            "step": optional_codec(text_codec(MAX_CODE_CHARACTERS)),
         },
     ),
 }

@@ -131,6 +131,8 @@ class Rejection:
     """The frames of the author's code, if it raised an exception."""
     outage: Reason | None = None
     """The reason of a request that had found its server unavailable before the author's code failed."""
+    step: str | None = field(default=None, compare=False)
+    """The value of `Refusal.step`."""
     not_before: ChainTime | None = field(default=None, compare=False)
     """Set for an unmet condition: the time before which it stays unmet, or 0 if it may hold at any moment."""
     dated_at: ChainTime | None = field(default=None, compare=False)
@@ -151,7 +153,9 @@ class Rejection:
         if self.frames and (isinstance(self.frames, ConfinedText) or not self.is_about_release):
             frames = hide_paths(redact_for_publication(self.frames))[:MAX_FRAMES_CHARACTERS]
         outage = None if self.outage is None else self.outage.code
-        return Refusal(slot, operator_set, operator, self.reason.code, detail, self.omitted, frames, outage)
+        return Refusal(
+            slot, operator_set, operator, self.reason.code, detail, self.omitted, frames, outage, self.step
+        )
 
 
 @dataclass(frozen=True, slots=True)

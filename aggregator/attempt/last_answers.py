@@ -12,7 +12,7 @@ from math import inf
 from aggregator.attempt.refusal_record import RefusalRecord
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.reasons import Reason, reason_by_code
+from hourglass.reasons import Reason
 from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.execution.miss_causes import MissCause
 from hourglass.workflow.identifiers import Address
@@ -32,6 +32,7 @@ class LastAnswers:
     submission_error: Reason | None = None
     _refused: dict[Address, RefusalRecord] = field(default_factory=dict)
     _signed: dict[Address, bytes] = field(default_factory=dict)
+    _observed: dict[Address, Observation] = field(default_factory=dict)
     _requested_at: tuple[float, ...] = ()
 
     def record_request(self, now: float) -> None:
@@ -48,12 +49,14 @@ class LastAnswers:
                 self._refused.pop(operator, None)
                 if not message.slot.tick:
                     self._signed[operator] = message.result
-            case Observation() if operator in self._refused and not self._refused[operator].has_disagreed:
-                del self._refused[operator]
+            case Observation() if self._observed.get(operator) != message:
+                # An agent resends its observation with every request, also after its reducer has failed.
+                self._observed[operator] = message
+                if operator in self._refused and not self._refused[operator].has_disagreed:
+                    del self._refused[operator]
             case Refusal():
-                reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
                 record = self._refused.setdefault(operator, RefusalRecord())
-                record.add(reason, message.outage, now, self._find_fresh_since(now))
+                record.add(message, now, self._find_fresh_since(now))
 
     def find_cause(self, now: float, is_certified: bool) -> MissCause:
         """Return why the attempt has no result on-chain, given the time at which its deadline passed."""

@@ -1,13 +1,15 @@
 """Tells from one operator's refusals in one attempt whether the workflow is at fault. Performs no I/O.
 
 An agent runs a failed handler again and again, and the deadline cuts the last run short. No single refusal therefore
-shows the cause. Each one only adds facts, so the verdict does not depend on which run came last.
+shows the cause. Each one only adds facts, so the verdict does not depend on which run came last. A condition's failed
+check is the exception: a later check that succeeds replaces it.
 """
 
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from hourglass.reasons import HANDLER_FAILURE_REASONS, UNANSWERED_REASONS, Reason
+from hourglass.reasons import HANDLER_FAILURE_REASONS, UNANSWERED_REASONS, Reason, reason_by_code
+from messages.types import CONDITION_STEP, Refusal
 
 AGREEMENT_FAILURES = frozenset({Reason.OUTSIDE_TOLERANCE, Reason.REDUCER_FAILED, Reason.REDUCER_UNKNOWN})
 """The failures that follow an observation, which an agent resends with every request."""
@@ -62,9 +64,12 @@ class RefusalRecord:
     """True if a server was certainly unavailable. A request that was merely unanswered leaves that open."""
     _first_timeout: Answer | None = None
     """The first run that has timed out while its servers answered."""
+    _is_failure_lasting: bool = False
+    """True if a step other than the condition's check has failed or timed out. No later check makes up for that."""
 
-    def add(self, reason: Reason, outage: str | None, now: float, fresh_since: float) -> None:
-        """Record a refusal, given the code of the outage that it names."""
+    def add(self, refusal: Refusal, now: float, fresh_since: float) -> None:
+        """Record a refusal."""
+        reason, outage = reason_by_code(refusal.reason_code) or Reason.UNKNOWN_MESSAGE, refusal.outage
         if reason in LATE:
             return
         continued = Reason.STILL_WORKING if reason is Reason.HANDLER_TIMED_OUT else reason
@@ -80,11 +85,14 @@ class RefusalRecord:
             self._first_timeout = self._first_timeout or self.latest
         else:
             self._has_failed |= reason in FAILURES
+        self._is_failure_lasting |= outage is None and reason in FAILURES and refusal.step != CONDITION_STEP
+        if reason in UNMET and not self._is_failure_lasting:
+            self._has_failed, self._first_timeout = False, None
 
     def is_failure(self, deadline: float, duration_s: float, fresh_since: float) -> bool:
-        """Return True if the handler has failed or was too slow, and no server was unavailable in the attempt."""
+        """Return True if the handler has given up, or has failed or was too slow while all servers were available."""
         if self._has_met_outage:
-            return False
+            return self.has_given_up
         # A run that began late, as after a reboot or an endpoint's error, has not been too slow.
         halfway = deadline - duration_s / 2
         timeout = self._first_timeout

@@ -789,6 +789,13 @@ components:
                 description: The reason code of a request that found its server unavailable, if the code has failed
                   or is still running. With `condition_unmet`, the handler has failed in this way while the condition
                   held.
+              step:
+                oneOf:
+                - type: string
+                  maxLength: 64
+                - type: 'null'
+                description: '`condition` if the check of the phase''s condition has failed, so that its handler
+                  has not run.'
   schemas:
     uint32_field:
       type: integer

@@ -260,3 +260,22 @@ def test_a_condition_that_held_only_while_the_endpoints_lacked_the_state_is_an_o
 
     monkeypatch.setattr(DirectPerformer, "perform", lack_the_state)
     assert find_first_cause(monkeypatch, Api(None), lambda: watcher(watch)) is MissCause.OUTAGE
+
+
+@pytest.mark.parametrize(
+    ("is_broken", "cause"),
+    [
+        pytest.param(lambda elapsed_s: elapsed_s < 10, MissCause.UNMET, id="at first"),
+        pytest.param(lambda elapsed_s: elapsed_s > 10, MissCause.FAILURE, id="until the deadline"),
+    ],
+)
+def test_a_watch_that_has_failed_counts_only_until_it_works_again(monkeypatch, is_broken, cause):
+    polled_at = []
+
+    async def watch(ctx: Context) -> int:
+        polled_at.append(asyncio.get_running_loop().time())
+        if is_broken(polled_at[-1] - polled_at[0]):
+            raise ValueError("the response has no price")
+        return 0
+
+    assert find_first_cause(monkeypatch, Api(None), lambda: watcher(watch)) is cause

@@ -235,3 +235,24 @@ def test_a_false_condition_decides_after_an_outage_unless_it_has_held(failures, 
         refuse(made, range(5), Reason.HANDLER_FAILED, outage=outage)
     refuse(made, range(5), Reason.CONDITION_UNMET, END - 5, outage=unmet_after)
     assert made.find_miss_cause(END) is cause
+
+
+@pytest.mark.parametrize(
+    "reason", [Reason.RESULT_TOO_LARGE, Reason.SECRET_IN_RESULT, Reason.PERFORMER_CRASHED]
+)
+def test_a_resent_observation_does_not_hide_a_failure_of_the_reducer(reason):
+    made = session(PhaseType.COORDINATION)
+    refuse(made, [0], Reason.HANDLER_FAILED, outage="http_failed")
+    observe(made, 0, 5)
+    assert made.find_miss_cause(END) is MissCause.OUTAGE
+    refuse(made, [0], reason)
+    observe(made, 0, 5)
+    assert made.find_miss_cause(END) is MissCause.FAILURE
+
+
+def test_a_permanent_error_counts_after_an_outage_too():
+    made = session()
+    refuse(made, [1], Reason.HANDLER_FAILED, outage="http_failed")
+    refuse(made, [1], Reason.PERMANENT_ERROR)
+    refuse(made, [2], Reason.HANDLER_FAILED)
+    assert made.find_miss_cause(END) is MissCause.FAILURE
