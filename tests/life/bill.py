@@ -20,6 +20,7 @@ RECOUNT_GAS = 510_000
 LEAST_REIMBURSED = 0.75
 """A fifth of a delivery's gas reaches the aggregators only with the next payout."""
 LATER_REIMBURSED = {"Recount", "SealPool", "PayOut", "CorrectAbsences", "ForfeitShares"}
+PARTLY_METERED = {"DeliverResult", "Refund", "CheckPhaseTimeout"}
 WITHOUT_TICKS = (oracle.NO_QUORUM, oracle.BUS_DOWN, oracle.SOURCES_DOWN)
 WASTED_AFTER_OUTAGE = 8
 SETTLED_S = TERMS.window_s + HOUR
@@ -124,7 +125,7 @@ def _judge_gas(books):
             yield sent.time, f"a {kind} was not worth its gas"
         # A sender bears the higher tip of a replacement itself.
         usual_price = sent.base_fee_wei + refunded_tip(sent.base_fee_wei)
-        gas = sent.gas_used - books.unmetered_gas * (kind in ("DeliverResult", "Refund"))
+        gas = sent.gas_used - books.unmetered_gas * (kind in PARTLY_METERED)
         least = LEAST_REIMBURSED * gas * min(sent.price_wei, usual_price)
         most = sent.cost_wei + owed[sent.sender] * (kind == "Refund")
         if kind not in LATER_REIMBURSED and not least <= sent.repaid_wei <= most:

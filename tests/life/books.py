@@ -73,7 +73,7 @@ class Books:
     rotated_at: list
     """The times at which all aggregators changed their accounts, and so lost their fee records."""
     unmetered_gas: int = 0
-    """The gas of a delivery or a refund that the contract cannot measure, and so does not reimburse."""
+    """The gas of a delivery, a refund or a timeout that the contract cannot measure, and so does not reimburse."""
     entries: list = field(default_factory=list)
     sent: list = field(default_factory=list)
     ended: list = field(default_factory=list)

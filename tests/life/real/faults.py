@@ -99,7 +99,9 @@ def let_operators_leave(count):
         async with switched_off(leaving):
             yield
         judge.truth.retired.clear()
-        await world.clock.sleep(10 * MINUTE)
+        # An agent that has observed no tick since its restart would count a skip's ticks as missed.
+        for pause_s in (MINUTE, MINUTE, 8 * MINUTE):
+            await world.clock.sleep(pause_s)
         await judge.tables.readmit(leaving)
 
     return leave

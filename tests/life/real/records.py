@@ -34,6 +34,7 @@ KINDS = {
     "batch": "Batch",
     "deliver": "DeliverResult",
     "refresh": "RefreshTable",
+    "timeOut": "CheckPhaseTimeout",
     "recount": "Recount",
     "refund": "Refund",
     "seal": "SealPool",
