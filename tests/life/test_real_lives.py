@@ -47,6 +47,14 @@ def case(label, name, *episodes, is_in_ci=True, **options):
             (theft_follows_reboots, (REBOOTS,), ("aggregators change their accounts",)),
         ),
         case(
+            "monitor that misses ticks and ends without an alarm",
+            "security-monitor",
+            ("thief_withdraws", ("half of the operators are down", 126, 6 * HOUR)),
+            is_in_ci=False,
+            days=4.5,
+            operators=2,
+        ),
+        case(
             "fraud desk with a missed table",
             "fraud-desk",
             ("thief_uses_the_mixer", (MISSED_TABLE, 0, HOUR)),

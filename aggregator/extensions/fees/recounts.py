@@ -31,8 +31,6 @@ from hourglass.workflow.execution.events import (
     WorkflowFailed,
 )
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.streams.alarms import decode_found
-from hourglass.workflow.streams.latest import Latest, decode_stream_result
 
 LEAST_RECOUNT_GAS = 100_000
 """No recount needs less gas, so a smaller change is not even simulated."""
@@ -176,7 +174,7 @@ class RecountWork(VaultWork[CountedStream]):
 
     def _add_result(self, record: StreamRecord, result: bytes) -> None:
         with suppress(ValueError):
-            record.add_result(_decode_ticks(result))
+            record.add_result(record.decode_result(result))
             self.recorder.records.has_changed = True
 
     def _forget(self, item: CountedStream) -> None:
@@ -255,14 +253,6 @@ class RecountWork(VaultWork[CountedStream]):
         # The tally needs the record when it counts the stream's fees.
         await self.watch.search()
         self._forget(item)
-
-
-def _decode_ticks(result: bytes) -> Latest[bytes]:
-    """Decode the result of any stream. One with `until` has a layout of its own. Raises ValueError."""
-    with suppress(ValueError):
-        return decode_stream_result(result)
-    alarm = decode_found(result)
-    return Latest(alarm.count, alarm.count, alarm.time, alarm.value)
 
 
 @dataclass(slots=True, eq=False)

@@ -1,10 +1,12 @@
 """A node's record of one attempt of a stream, and the count that a recount would prove. Does no I/O."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from hourglass.chain.fees.pools import MAX_RECOUNT_TICKS, Charge, SignedTick
-from hourglass.workflow.streams.latest import RETAINED_TICKS, Latest
+from hourglass.workflow.streams.alarms import MAX_BLIND_TICKS, decode_found
+from hourglass.workflow.streams.latest import RETAINED_TICKS, Latest, decode_stream_result
 from hourglass.workflow.streams.series import TickSchedule
 
 MAX_RESTARTS = (MAX_RECOUNT_TICKS - 1) // 2
@@ -89,6 +91,15 @@ class StreamRecord:
         self.seen += 1
         for index in absent:
             self.missed[index] = self.missed.get(index, 0) + 1
+
+    def decode_result(self, result: bytes) -> Latest[bytes]:
+        """Decode the result of any stream. One with `until` has a layout of its own. Raises ValueError."""
+        with suppress(ValueError):
+            return decode_stream_result(result)
+        alarm = decode_found(result)
+        # A result without an alarm has no time, but operators sign it only for one of the final ticks.
+        time = alarm.time or self.schedule.due_time(max(1, self.schedule.tick_count - MAX_BLIND_TICKS))
+        return Latest(alarm.count, alarm.count, time, alarm.value)
 
     def add_result(self, result: Latest[bytes]) -> None:
         """Keep what the stream's result says about its ticks."""

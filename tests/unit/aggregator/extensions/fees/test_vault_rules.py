@@ -19,7 +19,8 @@ from aggregator.extensions.fees.records import GROWING, FeeRecords, PoolRecord, 
 from aggregator.extensions.fees.stream_record import Proof, StreamRecord
 from hourglass.chain.fees.pools import DAY_S, MAX_RECOUNT_TICKS, Absence, Charge, Pool
 from hourglass.workflow.identifiers import ZERO_ADDRESS
-from hourglass.workflow.streams.latest import Latest
+from hourglass.workflow.streams.alarms import MAX_BLIND_TICKS, encode_last_tick
+from hourglass.workflow.streams.latest import Latest, StreamValue
 
 START, FEE, GAS = 1_000, 10**15, 250_000
 COMPLETED = Charge(
@@ -95,6 +96,19 @@ def test_a_count_that_resumes_where_it_stopped_shows_an_outage(
 def test_a_result_without_ticks_is_trusted_only_by_a_node_that_watched_all_along() -> None:
     assert change(record_of({}), last_tick=0, count=0) == -1_000
     assert change(record_of({}), last_tick=0, count=0, watching_since=START + 500) == 0
+
+
+@pytest.mark.parametrize(
+    ("unseen", "is_lowered"), [(0, True), (MAX_BLIND_TICKS, True), (MAX_BLIND_TICKS + 1, False)]
+)
+def test_a_stream_that_ends_without_an_alarm_is_lowered_by_a_node_that_saw_its_end(
+    unseen: int, is_lowered: bool
+) -> None:
+    last_tick = record_of({}).schedule.tick_count
+    record = record_of({1: 1, last_tick - unseen: 600})
+    idle = encode_last_tick(last_tick, 0, StreamValue(START, 600, b"").encode(), b"", b"")
+    record.add_result(record.decode_result(idle))
+    assert record.change(COMPLETED, 0, 0) == (-400 if is_lowered else 0)
 
 
 def test_counts_of_a_cancelled_stream_may_differ_by_the_ticks_in_flight() -> None:
