@@ -51,8 +51,12 @@ def write_markets(folder, _name):
 
 
 def write_claims(folder, _name):
+    def complete(settings):
+        settings["stand_ins"] = {"Cover": ["Cover"]}
+        settings["funding"]["schedules"] = {"per_day": "1 ether"}  # The default allows one start at 100 gwei.
+
     write_claims_project(folder)
-    edit_settings(folder, lambda settings: settings.update(stand_ins={"Cover": ["Cover"]}))
+    edit_settings(folder, complete)
     (folder / "story.py").write_text(CLAIMS_STORY)
     (folder / "contracts").mkdir()
     shutil.copy(Path(__file__).with_name("Cover.sol"), folder / "contracts")
