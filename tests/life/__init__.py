@@ -5,7 +5,7 @@ The long lives of `python -m life` are in `real/`, and use the real contracts. B
     oracle.py   the verdict on work and alerts      bill.py, pay.py   who paid, and who was paid, from `books.py`
     alerts.py   the shipped rules                   funds.py          when money is really low
 
-The other modules run short scenarios on the in-memory chain, where a launch takes a fraction of the time:
+The other modules run short scenarios on the in-memory chain, which is two to four times as fast:
 
     world.py      the clock, which `quiet.py` lets skip   launch.py      the template and the AVS file's defaults
     services.py   what each template owes its user        author.py      the guide's set-up, top-ups and releases
