@@ -97,9 +97,19 @@ class StreamRecord:
         with suppress(ValueError):
             return decode_stream_result(result)
         alarm = decode_found(result)
-        # A result without an alarm has no time, but operators sign it only for one of the final ticks.
-        time = alarm.time or self.schedule.due_time(max(1, self.schedule.tick_count - MAX_BLIND_TICKS))
+        time = alarm.time or self.schedule.due_time(self._idle_tick(alarm.count))
         return Latest(alarm.count, alarm.count, time, alarm.value)
+
+    def _idle_tick(self, count: int) -> int:
+        """Return the likely last tick of a result without an alarm, which has only a count.
+
+        Operators sign such a result only for one of the final ticks. The count shows whether this node has that tick.
+        """
+        last_tick, latest = self.schedule.tick_count, self.latest
+        earliest = max(1, last_tick - MAX_BLIND_TICKS)
+        if latest is None or count < latest.count:
+            return earliest
+        return max(earliest, latest.tick if count == latest.count else min(latest.tick + 1, last_tick))
 
     def add_result(self, result: Latest[bytes]) -> None:
         """Keep what the stream's result says about its ticks."""

@@ -111,6 +111,21 @@ def test_a_stream_that_ends_without_an_alarm_is_lowered_by_a_node_that_saw_its_e
     assert record.change(COMPLETED, 0, 0) == (-400 if is_lowered else 0)
 
 
+@pytest.mark.parametrize("has_restarted", [False, True])
+@pytest.mark.parametrize("unseen", range(MAX_BLIND_TICKS + 2))
+@pytest.mark.parametrize("blind", range(MAX_BLIND_TICKS + 1))
+def test_a_result_without_an_alarm_is_lowered_like_one_that_has_a_time(
+    blind: int, unseen: int, has_restarted: bool
+) -> None:
+    """The last `blind` ticks have no quorum, and the node has missed `unseen` certified ones before them."""
+    schedule = record_of({}).schedule
+    last_tick, since = schedule.tick_count - blind, schedule.deadline if has_restarted else 0
+    idle, timed = (record_of({1: 1, last_tick - unseen: 600 - unseen}) for _ in range(2))
+    result = encode_last_tick(last_tick, 0, StreamValue(START, 600, b"").encode(), b"", b"")
+    idle.add_result(idle.decode_result(result))
+    assert idle.change(COMPLETED, 0, since) == change(timed, last_tick, 600, since) == (0 if unseen else -400)
+
+
 def test_counts_of_a_cancelled_stream_may_differ_by_the_ticks_in_flight() -> None:
     record, recounted = record_of({900: 900}), replace(CANCELLED, is_recounted=True)
     assert [record.is_understated(replace(recounted, ticks=ticks)) for ticks in (891, 892)] == [True, False]
