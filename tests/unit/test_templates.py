@@ -1,6 +1,7 @@
 """Each template makes a project whose own tests pass, and whose code is clean."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -317,6 +318,19 @@ def test_the_default_limit_for_events_allows_a_busy_day_and_leaves_most_of_the_f
     assert actions == found.events_per_day > 100
     assert found.action > found.event_start
     assert actions * found.action < min(funding.deposit, funding.per_day) / 2
+
+
+@pytest.mark.parametrize("template", ["fraud-desk", "governance"])
+def test_the_readme_says_how_many_events_use_up_the_shipped_budget(template: str, tmp_path: Path) -> None:
+    write_project(folder := tmp_path / "my-service", template)
+    services = [Service.of(load_workflow(str(TEMPLATES / template / "workflow.py")))]
+    readme = (folder / "README.md").read_text("utf-8")
+    stated = re.search(r"daily budget.* about (\d+) \w+ at 0.5 gwei, or (\d+) at 100 gwei", readme)
+    assert stated is not None
+    for count, prices in (stated[1], (ASSUMED_BASE_FEE_WEI,)), (stated[2], (100 * 10**9, 2 * 10**9)):
+        found = forecast(services, ASSUMED_TARIFF, *prices)
+        review = review_funding(str(folder / "workflow.py"), found, 1, None)
+        assert int(count) == pytest.approx(review.forecast.actions_per_day(review.budget), rel=0.1)
 
 
 def test_the_forecast_says_how_long_a_feeds_gas_deposit_lasts(tmp_path: Path) -> None:
