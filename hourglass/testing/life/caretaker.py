@@ -15,6 +15,7 @@ from hourglass.testing.life.quiet import SETTLE_S
 from hourglass.testing.life.report import Report
 from hourglass.testing.life.units import DAY, HOUR, MINUTE, format_span
 from hourglass.testing.life.world import World
+from hourglass.workflow.authoring.default_attempts import has_owed_calls
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.schedules.terms import occurrences_per_day
 
@@ -39,9 +40,13 @@ class Caretaker:
         """Read `status`, and retry each event that an outage has cost. Raises CheckError for any other loss."""
         async with self._lock:
             healths = await self.world.status.read()
-            lost = _find_events(healths, EventOutcome.LOST)
-            for event in () if self.world.obstacles.is_blocked else lost:
-                await self._handle_loss(event)
+            lost = [
+                (health.name, event)
+                for health in healths
+                for event in _find_events([health], EventOutcome.LOST)
+            ]
+            for workflow, event in () if self.world.obstacles.is_blocked else lost:
+                await self._handle_loss(workflow, event)
             return await self.world.status.read() if lost else healths
 
     async def keep_inspecting(self) -> None:
@@ -130,12 +135,12 @@ class Caretaker:
             name = self._describe(pending[0]) if pending else next(filter(_has_work, work)).label
             raise CheckError("stuck", f"{name} is still in progress after {format_span(now - start)}.")
 
-    async def _handle_loss(self, event: ServiceEvent) -> None:
-        longest_s = self.world.obstacles.longest_s
+    async def _handle_loss(self, workflow: str, event: ServiceEvent) -> None:
+        owes_calls = has_owed_calls(self.world.setting.project.workflows[workflow].phases)
+        is_excused = is_unavoidable_loss(event.reason, self.world.obstacles.longest_s, owes_calls)
         latest = event.executions[-1:]
-        has_expired = event.reason is Reason.CALL_EXPIRED and longest_s > 0
         text = f"{self._describe(event)} is lost. {event.detail}"
-        if not (has_expired or longest_s >= LONG_OUTAGE_S) or not latest or latest[0] in self._retried:
+        if not is_excused or not latest or latest[0] in self._retried:
             raise CheckError("lost", text)
         self._retried.add(latest[0])
         self.world.stage.timeline.add(f"the author retries: {text}")
@@ -149,6 +154,13 @@ class Caretaker:
         known = self.world.history.events.items()
         texts = (matching.text for key, matching in known if key.transaction == event.transaction_hash)
         return f"The event {next(texts, f'in block {event.block}')}"
+
+
+def is_unavoidable_loss(reason: Reason | None, longest_outage_s: float, owes_calls: bool) -> bool:
+    """Return True if an outage of this length excuses the loss of an event."""
+    if reason is Reason.CALL_EXPIRED:
+        return longest_outage_s > 0
+    return longest_outage_s >= LONG_OUTAGE_S and not owes_calls
 
 
 def _find_events(healths: Sequence[ServiceHealth], outcome: EventOutcome) -> list[ServiceEvent]:

@@ -217,7 +217,7 @@ KINDS = {
     "blocks are orphaned": FaultKind(_orphan_blocks, (10 * MINUTE,)),
     "gas costs 100 gwei": FaultKind(_raise_the_base_fee, (20 * MINUTE, 2 * HOUR)),
     "APIs return errors": FaultKind(
-        _fail_apis, (MINUTE, 5 * MINUTE, 15 * MINUTE), is_obstacle=True, parts=APIS, concerns=_has_hosts
+        _fail_apis, (MINUTE, 15 * MINUTE, 2 * HOUR), is_obstacle=True, parts=APIS, concerns=_has_hosts
     ),
     "APIs are unreachable": FaultKind(
         _cut_off_apis, (MINUTE, 15 * MINUTE), is_obstacle=True, parts=APIS, concerns=_has_hosts

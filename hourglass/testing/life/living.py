@@ -18,7 +18,7 @@ from hourglass.testing.life.reducing import reduce_failure
 from hourglass.testing.life.report import Report
 from hourglass.testing.life.running import Api, Failure, Script, run_once
 from hourglass.testing.life.story import Story
-from hourglass.testing.life.telling import tell_failure
+from hourglass.testing.life.telling import summarize_failure, tell_failure
 from hourglass.testing.life.units import DAY, HOUR, format_moment, parse_seconds
 from hourglass.testing.life.world import Setting
 from hourglass.testing.mock_http import MockSecret, mock_egress
@@ -104,7 +104,7 @@ def live(
         "seed": str(seed),
         "invariant": invariant and name_of(invariant),
         "api": api and name_of(api),
-        "secrets": secrets and "secrets",
+        "secrets": repr(dict(secrets)) if secrets else None,
         "operators": None if operators == DEFAULT_OPERATORS else str(operators),
         "project": None if project is None else repr(str(project)),
     }
@@ -115,11 +115,15 @@ def live(
 def _reduce(setting: Setting, script: Script, failure: Failure) -> Failure:
     def replay(episodes: Sequence[Episode]) -> Failure | None:
         faults = sum(len(episode.faults) for episode in episodes)
-        show(f"The life has failed. Trying again with fewer stories ({len(episodes)}) and faults ({faults}).")
+        show(f"Trying again with fewer stories ({len(episodes)}) and faults ({faults}).")
         outcome = run_once(setting, replace(script, episodes=episodes, length_s=0), lambda _: None)
         return outcome if isinstance(outcome, Failure) else None
 
-    return reduce_failure(failure, replay) if failure.is_in_episode else failure
+    if not failure.is_in_episode:
+        return failure
+    # The reduction can take minutes, and the author may not need it.
+    show(summarize_failure(failure))
+    return reduce_failure(failure, replay)
 
 
 def _require_no_event_loop() -> None:

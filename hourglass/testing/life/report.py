@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
-from statistics import median
+from statistics import median_high
 
 from hourglass.operations.review.funding_review import format_count, format_wei
 from hourglass.testing.life.units import format_span
@@ -25,6 +25,8 @@ class Report:
         skipped_bill_wei: The estimated cost of the ticks and frequent timers between the stories, which did not run.
         left_wei: What the deposits hold after both.
         warnings: Findings that may be intended.
+        untried_stories: The stories that have met no fault.
+        untried_faults: The kinds of fault that concern the project, and that have not happened.
     """
 
     days: float = 0.0
@@ -39,6 +41,8 @@ class Report:
     skipped_bill_wei: int = 0
     left_wei: int = 0
     warnings: list[str] = field(default_factory=list)
+    untried_stories: list[str] = field(default_factory=list)
+    untried_faults: list[str] = field(default_factory=list)
 
     def __str__(self) -> str:
         stories = f"{self.stories.total():,} {'story' if self.stories.total() == 1 else 'stories'}"
@@ -48,6 +52,7 @@ class Report:
             "delays": [_describe_delays(name, delays) for name, delays in self.delays_s.items()],
             "bill": [self._describe_bill()],
             "warning": self.warnings,
+            "untried": self._describe_untried(),
         }
         faults = format_count(self.faults.total(), "fault")
         lines = [f"The service has passed {self.days:.1f} days, with {stories} and {faults}."]
@@ -59,7 +64,16 @@ class Report:
         text = f"{format_count(self.events, 'event')} and {format_count(self.executions, 'execution')}."
         if self.retried_events:
             text += f" After outages, you had to retry {format_count(self.retried_events, 'event')}."
+            text += ' If that work is owed, give its calls `calls_expire="never"`.'
         return text
+
+    def _describe_untried(self) -> list[str]:
+        lines = []
+        if self.untried_stories:
+            lines.append(f"These stories met no fault: {', '.join(self.untried_stories)}.")
+        if self.untried_faults:
+            lines.append(f"These faults did not happen: {'; '.join(self.untried_faults)}.")
+        return [*lines, "Raise `days` to try them."] if lines else []
 
     def _describe_bill(self) -> str:
         text = format_wei(self.bill_wei)
@@ -69,4 +83,4 @@ class Report:
 
 
 def _describe_delays(name: str, delays: list[float]) -> str:
-    return f"{name}: usually {format_span(median(delays))}, at most {format_span(max(delays))}"
+    return f"{name}: usually {format_span(median_high(delays))}, at most {format_span(max(delays))}"

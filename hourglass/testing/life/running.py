@@ -22,7 +22,7 @@ from hourglass.testing.life.failures import CheckError
 from hourglass.testing.life.faults import KINDS
 from hourglass.testing.life.isolation import isolated
 from hourglass.testing.life.observer import Observer
-from hourglass.testing.life.playing import Player
+from hourglass.testing.life.playing import Player, name_of
 from hourglass.testing.life.report import Report
 from hourglass.testing.life.story import Life, Story
 from hourglass.testing.life.timeline import Timeline
@@ -119,6 +119,10 @@ class _Run:
                 self.stage.timeline.lines(),
                 await _read_problems(world),
             )
+        if script.stories:
+            tried = {episode.story for episode in player.played if episode.faults}
+            report.untried_stories = [name_of(story) for story in script.stories if story not in tried]
+            report.untried_faults = [kind for kind in kinds if kind not in report.faults]
         return report
 
     async def _show_progress(self, world: World) -> None:

@@ -27,6 +27,12 @@ def tell_failure(failure: Failure, first_at: float, options: Mapping[str, str]) 
     return "\n".join(lines)
 
 
+def summarize_failure(failure: Failure) -> str:
+    """Return the error of a failure in a story, with that story and its faults."""
+    headline = f"The life has failed on {format_moment(failure.at)}. {describe_error(failure.error)}"
+    return "\n".join([headline, *_describe_cause(failure)])
+
+
 def describe_error(error: Exception) -> str:
     """Return an error's text, with the line of the author's code that has raised it."""
     text = (
@@ -59,6 +65,8 @@ def _describe_fault(fault: Fault) -> str:
 
 def _write_test(failure: Failure, options: Mapping[str, str]) -> Iterator[str]:
     yield "from hourglass.testing.life import Episode, Fault, live"
+    if "MockSecret(" in options.get("secrets", ""):
+        yield "from hourglass.testing.mock_http import MockSecret"
     yield ""
     yield "def test_the_failure() -> None:"
     yield f"{INDENT}episodes = ["

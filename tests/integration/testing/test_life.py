@@ -91,6 +91,7 @@ def test_a_failure_is_reduced_to_its_fault_and_the_printed_test_repeats_it(tmp_p
     )
     assert "Pool.paused() was not True within 3m. It is False." in output
     assert re.search(r"The story depeg fails with these faults:\n +gas costs 100 gwei for .*\n\n", output)
+    assert output.index("Pool.paused() was not True") < output.index("Trying again with fewer stories")
     assert "LargeWithdrawal(amount=250000) matches the trigger" in output
     assert "service is unhealthy" in output
     printed = textwrap.dedent(re.search(r"(?s)( *def test_the_failure.*?live\(episodes.*?\)\n)", output)[1])
@@ -102,10 +103,14 @@ def test_a_failure_is_reduced_to_its_fault_and_the_printed_test_repeats_it(tmp_p
 
 def test_a_seed_repeats_a_life(tmp_path):
     test = """
+    from hourglass.testing.life.faults import KINDS
+
     def test_own():
         first, second = (live([depeg], days=3, seed=5) for _ in range(2))
         assert first == second
         assert first.faults.total() >= 2
+        assert first.untried_stories == []
+        assert {*first.untried_faults, *first.faults} == set(KINDS) != set(first.faults)
     """
     passes(create(tmp_path), test)
 
