@@ -204,9 +204,9 @@ class StreamFeedWork(Work[TrackedFeed]):
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
         before, awaits_leader, tracked.limited_at = tracked.stored, self._awaits_leader(tracked), None
-        tracked.is_due_only_for_read = False
         tracked.expire_previous(self.now)
         declined = await self._refresh_feed(tracked)
+        tracked.is_due_only_for_read = False
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
         if tracked.consumer is not None and due and not self.stopping.is_set():
@@ -266,7 +266,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         """
         if not self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]):
             return True
-        if before is None or tracked.stored is None:
+        # An update that became due during the read has restarted the turns.
+        if before is None or tracked.stored is None or self.now < self.earliest_start_time(tracked):
             return False
         due = (id for id in tracked.due_keys(before) if id in before and id not in tracked.out_of_bounds)
         oldest = next(due, None)

@@ -159,6 +159,28 @@ def test_the_feed_gets_the_first_price_one_that_has_moved_and_one_when_its_own_i
     assert scene.told["state"] == "up to date"
 
 
+@pytest.mark.parametrize("moves_at", range(71, 78))
+def test_a_move_around_the_backups_regular_read_is_sent_only_by_the_leader(moves_at: int) -> None:
+    scene = Scene()
+
+    async def read_slowly(*_: object) -> Consumer | None:
+        await asyncio.sleep(1.5)
+        return scene.named
+
+    def mine_slowly(send: Callable[[Any], Awaitable[Any]]) -> Callable[[Any], Awaitable[Any]]:
+        async def send_later(call: Any) -> Any:
+            await asyncio.sleep(2)
+            return await send(call)
+
+        return send_later
+
+    for work in scene.works:
+        work.consumer_of = read_slowly
+        work.send = mine_slowly(work.send)
+    play(scene, lambda: scene.stream(*[100] * (moves_at - 1), *[105] * 15))
+    assert [turn for turn, _ in scene.updates] == [0, 0]
+
+
 def test_the_leader_of_the_latest_running_execution_updates_the_feed() -> None:
     """That aggregator also submits the stream's result, whose bounty pays for the gas that is not reimbursed."""
     scene, listed = Scene(), list(ORDER)
