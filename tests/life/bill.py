@@ -163,6 +163,8 @@ def _judge_reverts(books, excuses):
     wasted = [sent for sent in books.sent if sent.is_wasted]
     for sent in sorted(wasted, key=lambda sent: sent.kind != "DeliverResult"):
         time = sent.time
+        if sent.is_to_self and _may_fill_lost_nonce(books, sent):
+            continue
         if sent.is_cancellation and _use_allowance(repeats, time):
             continue
         if (sent.kind == "DeliverResult" and _use_allowance(rivals, time)) or _use_allowance(spare, time):
@@ -173,6 +175,16 @@ def _judge_reverts(books, excuses):
             late_results -= 1
         else:
             yield time, f"a {sent.kind} was wasted"
+
+
+def _may_fill_lost_nonce(books, sent):
+    """A lost call that is no longer needed leaves a gap in the nonces, which its sender's next block must fill."""
+    times = [other.time for other in books.sent if other.sender == sent.sender and other.time < sent.time]
+    # The period is observed once a block, so the sender may have had a transaction in its first block.
+    return any(
+        max(times, default=0) <= start + BLOCK_S < sent.time
+        for start, _ in books.periods_of(oracle.TRANSACTIONS_LOST)
+    )
 
 
 def _use_allowance(counts, time):

@@ -4,6 +4,8 @@ from math import inf
 
 import pytest
 
+from life import bill
+from life.books import Books, Sent
 from life.launch import DAY, HOUR
 from life.oracle import (
     BUS_DOWN,
@@ -12,8 +14,10 @@ from life.oracle import (
     RESUME_S,
     TABLE_LATE,
     TABLE_TOO_OLD,
+    TRANSACTIONS_LOST,
     Firing,
     Period,
+    Verdict,
     Work,
     judge,
 )
@@ -62,3 +66,17 @@ def test_an_effect_without_work_is_a_fault():
     assert judge([], WITHIN_S, [(DAY, "a pause")], [], [], 2 * DAY).faults == [
         "day  1 00:00:00 unwanted: a pause"
     ]
+
+
+@pytest.mark.parametrize(
+    ("lost_at", "useful_at", "is_excused"),
+    [(DAY, HOUR, True), (DAY, 2 * DAY, True), (DAY, DAY + 2 * HOUR, False), (3 * DAY, HOUR, False)],
+)
+def test_only_a_senders_first_block_after_lost_transactions_may_cancel(lost_at, useful_at, is_excused):
+    useful = Sent(useful_at, b"1", b"sender", "Batch", 1, 1, 1, None, False, False, False)
+    cancellation = useful._replace(time=2 * DAY, tx_hash=b"2", is_cancellation=True, is_to_self=True)
+    periods = [Period(TRANSACTIONS_LOST, lost_at, lost_at + HOUR)]
+    books = Books(0, 4 * DAY, periods, {}, [], sent=[useful, cancellation])
+    verdict = Verdict()
+    bill.judge(books, bill.Excuses([], [], 0, []), verdict)
+    assert (not verdict.faults) is is_excused
