@@ -17,7 +17,7 @@ from aggregator.extensions.tables.refresh_rule import Hold, Losses, Need
 from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
-from hourglass.chain.calls import Receipt
+from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.port import Chain
 from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.chain.tables.refreshing import OptionalRefresh, RefreshCause, TableRefresher
@@ -87,6 +87,7 @@ class RefreshWork(Work[DueRefresh]):
     chain: Chain
     open_verifiers: OpenVerifiers
     send: SendCall
+    find_last_revert: Callable[[Call], Awaitable[float | None]]
     head_poll_s: float
     sets: dict[OperatorSetId, TrackedSet] = field(default_factory=dict)
     funds: dict[Address, Funds] = field(default_factory=dict)
@@ -194,6 +195,8 @@ class RefreshWork(Work[DueRefresh]):
     async def _find_hold(self, due: DueRefresh) -> Hold | None:
         verifier = due.tracked.verifier
         operator_set = due.tracked.operator_set
+        if due.cause is RefreshCause.STAKE:
+            await self._record_late_revert(due)
         if due.tracked.losses.is_paused(due.need, self.now):
             return Hold.RECENT_LOSS
         if due.cause is RefreshCause.ROSTER:
@@ -203,6 +206,14 @@ class RefreshWork(Work[DueRefresh]):
             return Hold.EXPENSIVE_GAS if refresh_rule.waits_for_cheaper_gas(due.age_s, quote) else None
         gas = await self.chain.estimate_gas(await verifier.build_refresh_call(operator_set), self.turns.me)
         return None if refresh_rule.is_covered(gas, quote, await verifier.balance()) else Hold.UNFUNDED
+
+    async def _record_late_revert(self, due: DueRefresh) -> None:
+        """Count an optional refresh that reverted after its timeout. One that was only dropped has cost nothing."""
+        losses = due.tracked.losses
+        if losses.is_paused(None, self.now):
+            return
+        if (reverted_at := await self.find_last_revert(await _build_call(due))) is not None:
+            losses.record(None, reverted_at)
 
     # ── Refreshing ────────────────────────────────────────────────────────────────────────────────────
 
@@ -225,9 +236,7 @@ class RefreshWork(Work[DueRefresh]):
         await self._assess(tracked)
         if tracked.due is not item or not item.is_ready or self.stopping.is_set():
             return
-        call = await tracked.verifier.build_refresh_call(tracked.operator_set)
-        if item.cause is RefreshCause.STAKE:
-            call = OptionalRefresh(call.to, call.data, most_gas=call.most_gas)
+        call = await _build_call(item)
         try:
             receipt = await self.send(call)
         except ChainError as error:
@@ -244,8 +253,7 @@ class RefreshWork(Work[DueRefresh]):
         was_mined = isinstance(error, RevertedError) and error.was_mined
         if not is_optional and not (isinstance(error, RevertedError) and error.error_name == NOT_DUE):
             tracked.failure = error.reason
-        # An optional refresh that was not mined in time may still revert.
-        if was_mined or (is_optional and error.reason is Reason.TRANSACTION_FAILED):
+        if was_mined:
             tracked.losses.record(item.need, self.now)
 
     def _record_receipt(self, item: DueRefresh, receipt: Receipt) -> None:
@@ -266,3 +274,10 @@ class RefreshWork(Work[DueRefresh]):
     def log_fields(self, item: DueRefresh) -> dict[str, object]:
         """Return the log fields that identify the set and the refresh's cause."""
         return {"set": str(item.tracked.operator_set), "cause": item.cause.name.lower()}
+
+
+async def _build_call(due: DueRefresh) -> Call:
+    call = await due.tracked.verifier.build_refresh_call(due.tracked.operator_set)
+    if due.cause is RefreshCause.STAKE:
+        return OptionalRefresh(call.to, call.data, most_gas=call.most_gas)
+    return call

@@ -354,6 +354,21 @@ class NonceTracker:
                 ):
                     yield tracked
 
+    def is_open(self, call: Call) -> bool:
+        """Return True if this call was sent with a nonce that is not known to be consumed."""
+        return any(_nonces_with_equivalent_call(self.open, call))
+
+    def last_reverted_at(self, call: Call) -> float | None:
+        """Return the time at which a remembered transaction with this call was last found reverted, or None."""
+        times = (
+            tracked.mined_at
+            for tracked in _nonces_with_equivalent_call(self._mined, call)
+            if isinstance(tracked.outcome, NonceMined)
+            and includes_call(sent := tracked.outcome.transaction.call, call)
+            and not receipt_for_call(tracked.outcome.receipt, sent, call).succeeded
+        )
+        return max(times, default=None)
+
     def should_defer(self, call: Call, now: float) -> bool:
         """Return True to wait for another sender's pending transaction that makes this call redundant.
 

@@ -16,6 +16,7 @@ from aggregator.extensions.tables.refresh_rule import (
     FIRST_PAUSE_S,
     MAX_GAS_WAIT_S,
     MAX_POLL_S,
+    Hold,
     poll_interval_s,
 )
 from aggregator.extensions.tables.refreshes import POLLS_PER_SURVEY, RefreshWork
@@ -103,6 +104,7 @@ class Avs:
             chain=chain,
             open_verifiers=MemoryVerifier(chain).open_all,
             send=sender.send,
+            find_last_revert=sender.find_last_revert,
             head_poll_s=1.0,
         )
         self.jobs.append(job)
@@ -324,6 +326,37 @@ async def test_a_staker_makes_one_refresh_a_day_revert_and_delays_no_join(attack
         avs.set_members(FIRST, SECOND, THIRD)
         await avs.run_for(POLLED_S)
         assert len(avs.stored.rows) == 3
+
+
+@on_virtual_time
+async def test_a_lost_refresh_for_moved_stake_is_sent_again():
+    async with launch(FIRST, SECOND) as avs:
+        avs.front_run = lambda: avs.ledger._pool.clear()
+        avs.set_members(MOVED, SECOND)
+        avs.start()
+        await avs.run_for(600)
+        avs.front_run = None
+        await avs.run_for(POLLED_S)
+        assert avs.stored.rows == (MOVED, SECOND)
+        assert [receipt.succeeded for receipt in avs.receipts] == [True]
+
+
+@pytest.mark.parametrize("attack", ["undo", "refresh first"])
+@on_virtual_time
+async def test_a_refresh_that_reverts_after_its_timeout_is_the_only_one_of_the_day(attack):
+    async with launch(FIRST, SECOND) as avs:
+        avs.front_run = partial(avs.set_members, FIRST, SECOND) if attack == "undo" else avs.refresh
+        avs.set_members(MOVED, SECOND)
+        await avs.run_for(BLOCK_S)
+        job = avs.start()
+        await asyncio.sleep(avs.senders[0].timeout_s + 1)
+        assert "not mined within" in job.sets[KEY].due.progress.error
+        avs.front_run()
+        avs.ledger.mine(BLOCK_S)
+        assert [receipt.succeeded for receipt in avs.ledger.latest_block.receipts] == [False]
+        avs.set_members(replace(FIRST, weights=(400,)), SECOND)
+        await avs.run_for(2 * POLLED_S)
+        assert (avs.receipts, job.sets[KEY].due.hold) == ([], Hold.RECENT_LOSS)
 
 
 @on_virtual_time
