@@ -205,14 +205,18 @@ class StreamFeedWork(Work[TrackedFeed]):
         """Read the feed, and send the latest value if the feed still needs an update."""
         before, awaits_leader, tracked.limited_at = tracked.stored, self._awaits_leader(tracked), None
         tracked.expire_previous(self.now)
+        began_as_read = tracked.is_due_only_for_read
         declined = await self._refresh_feed(tracked)
         tracked.is_due_only_for_read = False
+        # An update that became due during a regular read has restarted the turns. A turn that began for an update
+        # holds, because a tick can restart the turns of a halt during every read.
+        has_turn = not began_as_read or self.now >= self.earliest_start_time(tracked)
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
         if tracked.consumer is not None and due and not self.stopping.is_set():
             if awaits_leader:
                 await self._fit(tracked, tracked.consumer, due, None)
-            elif self._should_update(tracked, before):
+            elif self._should_update(tracked, before, has_turn=has_turn):
                 declined = await self._update_feed(tracked, tracked.consumer)
             elif tracked.keys_for_reserve():
                 tracked.paid_from = self.now
@@ -258,7 +262,9 @@ class StreamFeedWork(Work[TrackedFeed]):
         is_backup = bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
         return tracked.value.sends_calls and has_failed and is_backup
 
-    def _should_update(self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None) -> bool:
+    def _should_update(
+        self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None, *, has_turn: bool
+    ) -> bool:
         """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.
 
         Every aggregator starts with the oldest due key. Changes of other keys may come from readers, so they must not
@@ -266,8 +272,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         """
         if not self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]):
             return True
-        # An update that became due during the read has restarted the turns.
-        if before is None or tracked.stored is None or self.now < self.earliest_start_time(tracked):
+        if not has_turn or before is None or tracked.stored is None:
             return False
         due = (id for id in tracked.due_keys(before) if id in before and id not in tracked.out_of_bounds)
         oldest = next(due, None)

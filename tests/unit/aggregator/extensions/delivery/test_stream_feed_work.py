@@ -520,6 +520,29 @@ def test_a_crash_does_not_wait_for_the_retry_of_a_declined_update(turn: int, del
     assert 91 <= time <= 91 + delay_s
 
 
+@pytest.mark.parametrize("crashes_at", [20, 77])
+@pytest.mark.parametrize("pays_with", ["reserve", "second call"])
+def test_ticks_during_its_reads_do_not_keep_a_backup_from_halting_the_feed(
+    pays_with: str, crashes_at: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scene = Spike(reserve_left=10**18 if pays_with == "reserve" else 0, second=1)
+    del scene.works[0]
+    read_offer, read = scene.offer, scene.chain.call_at_block
+
+    async def offer_after_interval(*_: object, **__: object) -> Offer:
+        offer = await read_offer()
+        return replace(offer, refusal="", wait_s=600, has_second_call=pays_with == "second call")
+
+    async def read_slowly(*arguments: object) -> bytes:
+        await asyncio.sleep(1.1)
+        return await read(*arguments)
+
+    monkeypatch.setattr(scene, "offer", offer_after_interval)
+    monkeypatch.setattr(scene.chain, "call_at_block", read_slowly)
+    play(scene, lambda: scene.stream(*[100_000] * crashes_at, *[50_000] * 30))
+    assert scene.chain.rejected_at
+
+
 def test_a_backup_that_restarts_after_the_crash_halts_the_feed() -> None:
     scene = Spike()
     del scene.works[0]
