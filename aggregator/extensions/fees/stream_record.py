@@ -107,7 +107,11 @@ class StreamRecord:
         """
         last_tick, latest = self.schedule.tick_count, self.latest
         earliest = max(1, last_tick - MAX_BLIND_TICKS)
-        if latest is None or count < latest.count:
+        if latest is None:
+            return earliest
+        # An earlier tick's count is only slightly lower, so one that has fallen by half has restarted in a later tick.
+        has_restarted = 2 * count <= latest.count - MAX_BLIND_TICKS
+        if count < latest.count and not has_restarted:
             return earliest
         return max(earliest, latest.tick if count == latest.count else min(latest.tick + 1, last_tick))
 

@@ -126,6 +126,23 @@ def test_a_result_without_an_alarm_is_lowered_like_one_that_has_a_time(
     assert idle.change(COMPLETED, 0, since) == change(timed, last_tick, 600, since) == (0 if unseen else -400)
 
 
+@pytest.mark.parametrize(
+    ("known", "result", "expected"),
+    [((2, 600), (1, 1), 0), ((2, 600), (0, 2), 0), ((1, 600), (2, 599), -400), ((1, 2), (2, 1), -998)],
+    ids=["missed restart", "missed restart and tick", "earlier result", "earlier result with a low count"],
+)
+def test_a_result_without_an_alarm_shows_a_restart_of_the_count_that_the_node_has_missed(
+    known: tuple[int, int], result: tuple[int, int], expected: int
+) -> None:
+    """Each pair has a tick's distance from the stream's end, and its count."""
+    end = record_of({}).schedule.tick_count
+    idle, timed = (record_of({end - known[0]: known[1]}) for _ in range(2))
+    tick, count = end - result[0], result[1]
+    encoded = encode_last_tick(tick, 0, StreamValue(START, count, b"").encode(), b"", b"")
+    idle.add_result(idle.decode_result(encoded))
+    assert idle.change(COMPLETED, 0, 0) == change(timed, tick, count) == expected
+
+
 def test_counts_of_a_cancelled_stream_may_differ_by_the_ticks_in_flight() -> None:
     record, recounted = record_of({900: 900}), replace(CANCELLED, is_recounted=True)
     assert [record.is_understated(replace(recounted, ticks=ticks)) for ticks in (891, 892)] == [True, False]
