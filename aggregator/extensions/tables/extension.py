@@ -27,7 +27,7 @@ class TablesExtension(Extension):
                 chain=core.chain,
                 open_verifiers=open_verifiers,
                 send=core.order.send_deferred,
-                find_last_revert=core.sender.find_last_revert,
+                find_last_loss=core.sender.find_last_loss,
                 head_poll_s=core.config.chain.poll_interval_s,
             )
 

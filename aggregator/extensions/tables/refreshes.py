@@ -50,6 +50,8 @@ class TrackedSet:
     due: "DueRefresh | None" = None
     failure: Reason | None = None
     """The error that kept the latest attempt from refreshing the table."""
+    failed_optional_call: Call | None = None
+    """The call of an optional refresh that has failed. Its transaction may cost gas later."""
 
 
 @dataclass(slots=True, eq=False)
@@ -87,7 +89,7 @@ class RefreshWork(Work[DueRefresh]):
     chain: Chain
     open_verifiers: OpenVerifiers
     send: SendCall
-    find_last_revert: Callable[[Call], Awaitable[float | None]]
+    find_last_loss: Callable[[Call], Awaitable[float | None]]
     head_poll_s: float
     sets: dict[OperatorSetId, TrackedSet] = field(default_factory=dict)
     funds: dict[Address, Funds] = field(default_factory=dict)
@@ -158,6 +160,7 @@ class RefreshWork(Work[DueRefresh]):
         cause = await tracked.verifier.refresh_cause(tracked.operator_set)
         if cause is RefreshCause.NONE:
             tracked.due = tracked.failure = None
+            await self._record_late_loss(tracked)
             return
         is_unfunded = tracked.due is not None and tracked.due.hold is Hold.UNFUNDED
         if is_unfunded and cause is RefreshCause.STAKE and not rechecks_funds:
@@ -196,7 +199,7 @@ class RefreshWork(Work[DueRefresh]):
         verifier = due.tracked.verifier
         operator_set = due.tracked.operator_set
         if due.cause is RefreshCause.STAKE:
-            await self._record_late_revert(due)
+            await self._record_late_loss(due.tracked)
         if due.tracked.losses.is_paused(due.need, self.now):
             return Hold.RECENT_LOSS
         if due.cause is RefreshCause.ROSTER:
@@ -207,13 +210,16 @@ class RefreshWork(Work[DueRefresh]):
         gas = await self.chain.estimate_gas(await verifier.build_refresh_call(operator_set), self.turns.me)
         return None if refresh_rule.is_covered(gas, quote, await verifier.balance()) else Hold.UNFUNDED
 
-    async def _record_late_revert(self, due: DueRefresh) -> None:
-        """Count an optional refresh that reverted after its timeout. One that was only dropped has cost nothing."""
-        losses = due.tracked.losses
-        if losses.is_paused(None, self.now):
+    async def _record_late_loss(self, tracked: TrackedSet) -> None:
+        """Count an optional refresh that has cost gas after its attempt ended. One that was only dropped has not.
+
+        This cannot wait until the next one is due, because the sender remembers only its latest transactions.
+        """
+        if tracked.failed_optional_call is None:
             return
-        if (reverted_at := await self.find_last_revert(await _build_call(due))) is not None:
-            losses.record(None, reverted_at)
+        lost_at = await self.find_last_loss(tracked.failed_optional_call)
+        if lost_at is not None and not tracked.losses.is_paused(None, self.now):
+            tracked.losses.record(None, lost_at)
 
     # ── Refreshing ────────────────────────────────────────────────────────────────────────────────────
 
@@ -236,18 +242,20 @@ class RefreshWork(Work[DueRefresh]):
         await self._assess(tracked)
         if tracked.due is not item or not item.is_ready or self.stopping.is_set():
             return
-        call = await _build_call(item)
+        call = await tracked.verifier.build_refresh_call(tracked.operator_set)
+        if item.cause is RefreshCause.STAKE:
+            call = OptionalRefresh(call.to, call.data, most_gas=call.most_gas)
         try:
             receipt = await self.send(call)
         except ChainError as error:
-            self._record_failure(item, error)
+            self._record_failure(item, call, error)
             raise
         tracked.failure = None
         item.progress.mark_done(self.now)
         self._record_receipt(item, receipt)
         await self._survey()
 
-    def _record_failure(self, item: DueRefresh, error: ChainError) -> None:
+    def _record_failure(self, item: DueRefresh, call: Call, error: ChainError) -> None:
         tracked = item.tracked
         is_optional = item.cause is RefreshCause.STAKE
         was_mined = isinstance(error, RevertedError) and error.was_mined
@@ -255,6 +263,8 @@ class RefreshWork(Work[DueRefresh]):
             tracked.failure = error.reason
         if was_mined:
             tracked.losses.record(item.need, self.now)
+        elif is_optional:
+            tracked.failed_optional_call = call
 
     def _record_receipt(self, item: DueRefresh, receipt: Receipt) -> None:
         log.info("refreshed a table", gas_used=receipt.gas_used, **self.log_fields(item))
@@ -274,10 +284,3 @@ class RefreshWork(Work[DueRefresh]):
     def log_fields(self, item: DueRefresh) -> dict[str, object]:
         """Return the log fields that identify the set and the refresh's cause."""
         return {"set": str(item.tracked.operator_set), "cause": item.cause.name.lower()}
-
-
-async def _build_call(due: DueRefresh) -> Call:
-    call = await due.tracked.verifier.build_refresh_call(due.tracked.operator_set)
-    if due.cause is RefreshCause.STAKE:
-        return OptionalRefresh(call.to, call.data, most_gas=call.most_gas)
-    return call

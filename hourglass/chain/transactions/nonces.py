@@ -115,6 +115,17 @@ class TrackedNonce:
         """Give up the call, so that the nonce only has to be consumed."""
         self.call, self.outcome = None, NonceAbandoned(refusal)
 
+    def has_lost(self, call: Call) -> bool:
+        """Return True if the call reverted on chain, or had to be cancelled in a private mempool.
+
+        A private mempool mines no call that reverts, so there the cancellation is what a failing call costs.
+        """
+        if not isinstance(self.outcome, NonceMined):
+            return False
+        if (sent := self.outcome.transaction.call) is None:
+            return self.cancelled_at is not None
+        return includes_call(sent, call) and not receipt_for_call(self.outcome.receipt, sent, call).succeeded
+
     @property
     def is_consumed(self) -> bool:
         """True if a mined transaction is known to have used this nonce.
@@ -358,16 +369,10 @@ class NonceTracker:
         """Return True if this call was sent with a nonce that is not known to be consumed."""
         return any(_nonces_with_equivalent_call(self.open, call))
 
-    def last_reverted_at(self, call: Call) -> float | None:
-        """Return the time at which a remembered transaction with this call was last found reverted, or None."""
-        times = (
-            tracked.mined_at
-            for tracked in _nonces_with_equivalent_call(self._mined, call)
-            if isinstance(tracked.outcome, NonceMined)
-            and includes_call(sent := tracked.outcome.transaction.call, call)
-            and not receipt_for_call(tracked.outcome.receipt, sent, call).succeeded
-        )
-        return max(times, default=None)
+    def last_lost_at(self, call: Call) -> float | None:
+        """Return the time at which a remembered nonce was last found to have wasted gas on this call, or None."""
+        nonces = _nonces_with_equivalent_call(self._mined, call)
+        return max((tracked.mined_at for tracked in nonces if tracked.has_lost(call)), default=None)
 
     def should_defer(self, call: Call, now: float) -> bool:
         """Return True to wait for another sender's pending transaction that makes this call redundant.

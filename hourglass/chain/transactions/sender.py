@@ -145,16 +145,17 @@ class TransactionSender:
             )
             raise ChainError(Reason.TRANSACTION_FAILED, detail.rstrip()) from error
 
-    async def find_last_revert(self, call: Call) -> float | None:
-        """Return the event loop time at which this call was last found reverted on chain, or None. Raises ChainError.
+    async def find_last_loss(self, call: Call) -> float | None:
+        """Return the event loop time at which this call was last found to have wasted gas, or None.
 
-        That includes a transaction that was mined after `send` had timed out.
+        That is a revert on chain or a cancellation in a private mempool, even after `send` has failed. Raises
+        ChainError.
         """
         if self.nonces.is_open(call):
             async with self._lock:
                 await self._monitor.read_nonces()
                 await self._monitor.resolve_consumed_nonces()
-        return self.nonces.last_reverted_at(call)
+        return self.nonces.last_lost_at(call)
 
     async def finish_previous_run(self) -> None:
         """Wait until the account's pending transactions are mined or cancelled. Raises ChainError."""

@@ -5,6 +5,7 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import takewhile
 from random import Random
 
 import pytest
@@ -23,10 +24,12 @@ from aggregator.extensions.tables.refreshes import POLLS_PER_SURVEY, RefreshWork
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from aggregator.tables.outlook import TableNeed, TableOutlook
 from hourglass.certificate.table_rule import TRANSPORT_GRACE_S, Remedy, TableFacts, TableLimits, judge_table
+from hourglass.chain.calls import CallContract
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S, REFRESH_INTERVAL_S
 from hourglass.chain.tables.acceptance import LATEST, TableId
 from hourglass.chain.tables.refresh_gas import max_members
+from hourglass.chain.tables.refreshing import OptionalRefresh
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
 from hourglass.devtools.simulator.network import derive_account
@@ -104,7 +107,7 @@ class Avs:
             chain=chain,
             open_verifiers=MemoryVerifier(chain).open_all,
             send=sender.send,
-            find_last_revert=sender.find_last_revert,
+            find_last_loss=sender.find_last_loss,
             head_poll_s=1.0,
         )
         self.jobs.append(job)
@@ -357,6 +360,52 @@ async def test_a_refresh_that_reverts_after_its_timeout_is_the_only_one_of_the_d
         avs.set_members(replace(FIRST, weights=(400,)), SECOND)
         await avs.run_for(2 * POLLED_S)
         assert (avs.receipts, job.sets[KEY].due.hold) == ([], Hold.RECENT_LOSS)
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True], ids=["idle sender", "busy sender"])
+@on_virtual_time
+async def test_the_pause_after_a_late_revert_begins_even_if_no_refresh_is_due(is_forgotten, monkeypatch):
+    monkeypatch.setattr("hourglass.chain.transactions.nonces.MAX_REMEMBERED_NONCES", 1)
+    async with launch(FIRST, SECOND) as avs:
+        avs.set_members(MOVED, SECOND)
+        await avs.run_for(BLOCK_S)
+        job = avs.start()
+        await asyncio.sleep(avs.senders[0].timeout_s + 1)
+        avs.set_members(FIRST, SECOND)
+        avs.ledger.mine(BLOCK_S)
+        assert [receipt.succeeded for receipt in avs.ledger.latest_block.receipts] == [False]
+        reverted_at = job.now
+        await avs.run_for(HOUR_S / 2)
+        if is_forgotten:
+            avs.set_members(FIRST, SECOND, THIRD)
+            await avs.run_for(POLLED_S)
+        avs.set_members(replace(FIRST, weights=(400,)), *avs.stored.rows[1:])
+        await avs.run_for(POLLED_S)
+        assert job.sets[KEY].due.hold is Hold.RECENT_LOSS
+        assert not job.sets[KEY].losses.is_paused(None, reverted_at + DAY_S + POLLED_S)
+
+
+@on_virtual_time
+async def test_a_refresh_that_builders_reject_is_not_cancelled_again_and_again():
+    """The attempt that is running when its nonce is cancelled may take one more nonce."""
+
+    def drop_refreshes():
+        pool = avs.ledger._pool
+        pool[:] = takewhile(lambda sent: not isinstance(sent.call, OptionalRefresh), pool)
+
+    async with launch(FIRST, SECOND) as avs:
+        avs.front_run = drop_refreshes
+        avs.set_members(MOVED, SECOND)
+        job, (sender,) = avs.start(), avs.senders
+        sender.nonces.is_private = True
+        for number in range(6):
+            await avs.run_for(2 * POLLED_S)
+            other = avs.group.create_task(sender.send(CallContract(STRANGER.address, bytes([number]))))
+            await avs.run_for(sender.timeout_s)
+            assert other.result().succeeded
+        cancellations = len(avs.receipts) - 6
+        assert 1 <= cancellations <= 2
+        assert job.sets[KEY].due.hold is Hold.RECENT_LOSS
 
 
 @on_virtual_time
