@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 
 from hourglass.operations.project.templates import write_project
 from hourglass.testing.life import live
-from life.responder_project import write_responder
+from life.authors_projects import write_service
 
 LENGTHS = {"a month, a story a day": (30, "1d"), "a year, a story a week": (365, "7d")}
 SERVICES = {
@@ -66,7 +66,7 @@ def measure(service, days, every):
 def main():
     with TemporaryDirectory() as parent:
         write_project(Path(parent, "depeg-guard"), "depeg-guard")
-        write_responder(Path(parent, "responder"))
+        write_service("responder", Path(parent, "responder"))
         for service in SERVICES:
             for label, length in LENGTHS.items():
                 code = f"from life.benchmark import measure; measure({service!r}, *{length!r})"

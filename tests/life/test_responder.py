@@ -1,12 +1,8 @@
 """A lending market's responder passes its life, and each of five bugs that an author could write fails it."""
 
-import os
-import subprocess
-import sys
-
 import pytest
 
-from life.responder_project import write_responder
+from life.authors_projects import run_life, write_service
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(3_000)]
 
@@ -33,19 +29,12 @@ BUGS = {
 """Each bug's file, the right text, the wrong one, and a part of the failure's report."""
 
 
-def run_life(folder, days, seed=0, edit=None):
-    write_responder(folder, edit)
-    settings = os.environ | {"DAYS": str(days), "SEED": str(seed)}
-    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "tests/test_life.py"]
-    done = subprocess.run(command, cwd=folder, env=settings, capture_output=True, text=True, check=False)
-    return done.returncode, done.stdout + done.stderr
-
-
 @pytest.mark.parametrize(
     ("days", "seed"), [(STORIES, 0), *(pytest.param(24, seed, marks=pytest.mark.soak) for seed in (0, 1))]
 )
 def test_the_responder_passes_its_life(tmp_path, days, seed):
-    code, output = run_life(tmp_path / "responder", days, seed)
+    write_service("responder", tmp_path / "service")
+    code, output = run_life(tmp_path / "service", DAYS=days, SEED=seed)
     assert code == 0, output
     assert f"with {days} stories" in output
 
@@ -55,6 +44,7 @@ def test_the_responder_passes_its_life(tmp_path, days, seed):
 )
 def test_an_authors_bug_fails_the_life(tmp_path, bug):
     *edit, reported = BUGS[bug]
-    code, output = run_life(tmp_path / "responder", STORIES, edit=edit)
+    write_service("responder", tmp_path / "service", edit)
+    code, output = run_life(tmp_path / "service", DAYS=STORIES, SEED=0)
     assert code != 0, output
     assert reported in output, output
