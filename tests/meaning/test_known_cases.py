@@ -229,6 +229,27 @@ async def test_operators_run_the_phases_that_python_would_by_the_latest_rules(la
     await check_paths(load(phases).flow, expected)
 
 
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "any_of(result_below(n, 5), PAID)",
+        "any_of(result_above(n, 5), at_time(9))",
+        "any_of(all_of(result_below(n, 5), at_time(9)), PAID)",
+        "not_(all_of(result_above(n, 5), at_time(9)))",
+    ],
+)
+def test_a_uint256_beside_a_wait_is_corrected_without_rules(condition):
+    def build(rules, kind):
+        with following(rules):
+            flow = load(f"act = when({condition}, timeout=60)", kind).flow
+            return flow.compile(), flow._is_corrected
+
+    rebuilt, is_corrected = build(Rules.UNSTATED, "Uint256")
+    assert is_corrected
+    assert rebuilt != build(Rules.AS_PUBLISHED, "Uint256")[0]
+    assert build(Rules.UNSTATED, "int") == build(Rules.AS_PUBLISHED, "int")
+
+
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
     with pytest.raises(DefinitionError, match="'never' could never run"):
         load("never = conditional(when=all_of(n < 5, n >= 2**255), timeout=60)", "Uint256").flow.compile()

@@ -121,7 +121,9 @@ def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:
     requirements = Requirements([*earlier, *decisions])
     outcomes = requirements.outcomes
     possible = outcomes.reaches(requirements.indices(right.settings.after))
-    return outcomes.may_hold(published) & possible is outcomes.may_hold(known_condition(right)) & possible
+    # A wait that is taken to hold would hide a misread comparison beside it in `any_of`.
+    before, now = map(outcomes.holds_with_waits, (published, known_condition(right)))
+    return before & possible is now & possible
 
 
 def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool) -> list[Phase[Any]]:

@@ -143,6 +143,19 @@ class Outcomes:
         """Return the formula that the results alone make the condition true."""
         return TRUE if condition is None else self._evaluate(condition, FALSE)
 
+    def holds_with_waits(self, condition: Condition | None) -> Formula:
+        """Return the formula that the condition holds, with a variable for each part that results do not decide."""
+        match condition:
+            case Not(part):
+                return ~self.holds_with_waits(part)
+            case AllOf(parts):
+                return all_hold(map(self.holds_with_waits, parts))
+            case AnyOf(parts):
+                return any_holds(map(self.holds_with_waits, parts))
+            case _:
+                happens = within(Variable(len(self.steps), repr(condition)), 1, 1)
+                return self.must_hold(condition) | self.may_hold(condition) & happens
+
     def ancestors(self, dependencies: Iterable[PhaseIndex]) -> list[PhaseIndex]:
         """Return these phases and all that they wait for, in the order of their definition."""
         reached = list(dict.fromkeys(dependencies))
