@@ -250,6 +250,27 @@ def test_a_uint256_beside_a_wait_is_corrected_without_rules(condition):
     assert build(Rules.UNSTATED, "int") == build(Rules.AS_PUBLISHED, "int")
 
 
+@pytest.mark.parametrize(
+    "never",
+    [
+        "never = when(n > 10, after=[small])",
+        "never = when(all_of(n > 10, PAID), after=[small], timeout=60)",
+        "never = when(n > 10, after=[small]); last = join([never])",
+    ],
+)
+@on_virtual_time
+async def test_a_phase_that_can_never_run_still_loads_after_a_corrected_one(never):
+    nested = f"{NESTED}; inner = join([extreme, moderate]); outer = join([inner, low])"
+    phases = f"{nested}; small = conditional(when=n < 5, timeout=60); {never}"
+    with following(Rules.AS_PUBLISHED):
+        load(phases).flow.compile()
+    with following(Rules.UNSTATED):
+        flow = load(phases).flow
+        assert flow._is_corrected
+        assert "never_runs" in list_findings(flow)
+        await check_paths(flow, {3: "low outer small"})
+
+
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
     with pytest.raises(DefinitionError, match="'never' could never run"):
         load("never = conditional(when=all_of(n < 5, n >= 2**255), timeout=60)", "Uint256").flow.compile()

@@ -62,9 +62,13 @@ def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[An
     if rules is not Rules.UNSTATED:
         return _place(_with_helpers_reads(stated, earlier) if is_guarded else stated, earlier, is_guarded)
     kept = None
-    if not any(other._is_corrected for other in (*earlier, stated)) and not is_new:
+    if not stated._is_corrected and not is_new:
         with suppress(DefinitionError):
             kept = replace(published_gates.add_gates(phase, earlier), _stated=stated._stated)
+    if kept is not None and any(other._is_corrected for other in earlier):
+        # A phase that can never run has loaded before, and a correction of another phase must not change that.
+        *decisions, corrected = _place(stated, earlier, is_guarded, must_run=False)
+        return [*decisions, replace(corrected, _is_corrected=True)]
     try:
         placed = _place(stated, earlier, is_guarded)
     except DefinitionError:
@@ -126,7 +130,7 @@ def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:
     return before & possible is now & possible
 
 
-def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool) -> list[Phase[Any]]:
+def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool, must_run: bool = True) -> list[Phase[Any]]:
     requirements, needs = Requirements(earlier), list[Requirement]()
     if is_guarded:
         phase = replace(phase, _branch=phase._branch or Branch())
@@ -140,7 +144,7 @@ def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool) -> list[Phase[A
         # With these terms, the state machine need not wait for the deadline to skip the phase.
         decided = (term for term in conjuncts(known) if not is_left_to_operators(term))
         needs += [Requirement(outcomes.must_hold(term), term) for term in decided]
-    if possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known) is FALSE:
+    if must_run and possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known) is FALSE:
         hint = " A function needs every phase that it names, unless it checks `ctx.has_result`."
         raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}{hint if phase._stated.required else ''}")
     visible = outcomes.ancestors(dependencies)
