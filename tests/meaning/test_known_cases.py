@@ -271,6 +271,33 @@ async def test_a_phase_that_can_never_run_still_loads_after_a_corrected_one(neve
         await check_paths(flow, {3: "low outer small"})
 
 
+@pytest.mark.parametrize(
+    ("phases", "error"),
+    [
+        (
+            "wait = when(all_of(n >= 5, at_time(3)), after=[big], timeout=60, on_failure='continue')",
+            "never run",
+        ),
+        (
+            "wait = when(all_of(n >= 5, at_block(3)), after=[big], timeout=60, on_failure='continue')",
+            "never run",
+        ),
+        ("wait = when(all_of(n >= 5, at_time(3)), after=[big], timeout=60)", "never run"),
+        (
+            (
+                f"pay = immediate(timeout=60, deliver_to={FORWARDER!r}); "
+                f"wait = when(all_of(n >= 5, delivered(pay)), after=[big], timeout=60, deliver_to={FORWARDER!r})"
+            ),
+            "can have no `otherwise`",
+        ),
+    ],
+)
+def test_an_alternative_to_a_wait_that_must_come_needs_a_test_that_can_be_false(latest_rules, phases, error):
+    load(f"big = when(n > 2); {phases}; rest = otherwise(wait)").flow.compile()
+    with pytest.raises(DefinitionError, match=error):
+        load(f"big = when(n > 5); {phases}; rest = otherwise(wait)").flow.compile()
+
+
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
     with pytest.raises(DefinitionError, match="'never' could never run"):
         load("never = conditional(when=all_of(n < 5, n >= 2**255), timeout=60)", "Uint256").flow.compile()

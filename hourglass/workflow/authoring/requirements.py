@@ -190,4 +190,8 @@ class Requirements:
             wait=phase._wait.form if phase._wait else None,
             waiter=waiter,
             awaits=phase._awaits,
+            must_come=any(
+                each._wait and each._wait.waiter == phase.index and each._wait.must_come
+                for each in self.phases[phase.index + 1 :][:1]
+            ),
         )

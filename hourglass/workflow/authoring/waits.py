@@ -21,9 +21,10 @@ from hourglass.workflow.authoring.earlier_events import awaited_events
 from hourglass.workflow.authoring.effects import find_dependent_effect, is_alternative
 from hourglass.workflow.authoring.function_values import DEFAULT_TIMEOUT_S
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition, with_fallbacks
-from hourglass.workflow.authoring.requirements import known_condition, refuting_results
+from hourglass.workflow.authoring.requirements import Requirements, known_condition, refuting_results
 from hourglass.workflow.authoring.triggers import number_range
-from hourglass.workflow.conditions.forms import NEVER, conjuncts, join_all
+from hourglass.workflow.conditions.forms import conjuncts, join_all
+from hourglass.workflow.conditions.formulas import FALSE, any_holds
 from hourglass.workflow.conditions.lapsing import Lifetimes, can_lapse, find_wait_lifetimes, list_least_waits
 from hourglass.workflow.conditions.stored_waits import EndedWait, StoredWait, WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -132,11 +133,14 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
 
 def _check_alternative(branch: Phase[Any], effect: Phase[Any], phases: Phases) -> None:
     """Raise DefinitionError for an `otherwise` that could run only if a delivery lapsed before this effect."""
-    if branch.when is not None or not any(is_alternative(other, branch) for other in phases):
+    alternatives = [other.index for other in phases if is_alternative(other, branch)]
+    if branch.when is not None or not alternatives:
         return
     lifetimes = find_wait_lifetimes([(other.index, b"") for other in phases], precedes_effect=True)
-    must_come = not can_lapse(_awaited_part(known_condition(branch)), lifetimes)
-    if must_come and refuting_results(branch) == NEVER:
+    if can_lapse(_awaited_part(known_condition(branch)), lifetimes):
+        return
+    outcomes = Requirements(phases).outcomes
+    if any_holds(map(outcomes.runs, alternatives)) & outcomes.must_hold(refuting_results(branch)) is FALSE:
         raise DefinitionError(
             f"phase {branch.name!r} can have no `otherwise`: a late delivery must not decide whether {effect.name!r} "
             "acts, so its `timeout` does not end the wait. To give up at some time, return a limit from a function, "

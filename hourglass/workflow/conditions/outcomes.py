@@ -59,6 +59,8 @@ class Step:
     """The phase that waits for it, and whose result says whether its condition has held."""
     awaits: Condition | None = None
     """The condition for which it waits, if it is such a phase."""
+    must_come: bool = False
+    """True if nothing in `awaits` can lapse, so that only results can make that condition false."""
 
 
 class Outcome(NamedTuple):
@@ -200,7 +202,7 @@ class Outcomes:
         return any_holds(within(variable, *interval) for interval in ranges[test.comparison])
 
     def _comes_to_hold(self, index: PhaseIndex, condition: Condition | None) -> Formula:
-        wait_ends = within(Variable(index, "wait ends"), 1, 1)
+        wait_ends = TRUE if self.steps[index].must_come else within(Variable(index, "wait ends"), 1, 1)
         return self.must_hold(condition) | self.may_hold(condition) & wait_ends
 
     def _starts_handler(self, index: PhaseIndex) -> Formula:

@@ -40,7 +40,11 @@ def shorten(
 
 def _list_tests(wanted: Formula, phases: Sequence[PhaseIndex], outcomes: Outcomes) -> Iterator[Condition]:
     """Yield the tests to choose from, with the opposite of each. Of equivalent tests, the first is used."""
-    plain: list[Condition] = [HasResult(index) for index in phases]
+    # What follows a wait tests its value even if that must be True, so that no certified False could start it.
+    plain: list[Condition] = [
+        ResultCompare(index, Comparison.EQUAL, 1) for index in phases if outcomes.steps[index].must_come
+    ]
+    plain += [HasResult(index) for index in phases]
     plain += [is_number(index) for index in phases if outcomes.steps[index].wait is WaitForm.PLACEHOLDER]
     formulas = wanted, *(outcomes[index].has_value for index in phases)
     choices = {node for formula in formulas for node in formula.walk() if node.variable.name == VALUE}
