@@ -195,9 +195,14 @@ class Interpreter:
                 other != name and ends[other] != SKIPPED and self.excludes(name, other) for other in among
             )
 
+        def list_excuses(name):
+            """With the rules 1, a condition or a waiting function can also excuse a phase in `after`."""
+            is_strict = self.has_rules_2 or getattr(step.condition, "form", "") == "test"
+            return step.after if is_strict and name in step.after else [*listed, *read]
+
         return (
             all(
-                ends[name] != SKIPPED or has_alternative(name, [*listed, *read])
+                ends[name] != SKIPPED or has_alternative(name, list_excuses(name))
                 for name in listed
                 if name not in tested or (self.has_rules_2 and name in step.after)
             )

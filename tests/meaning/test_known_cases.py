@@ -209,6 +209,15 @@ LATEST_CASES = {
         "outer = when(n > 10); done = when(all_of(n > 20, outer > 0), after=[outer]); undo = otherwise(done)",
         {5: "", 15: "outer undo", 25: "outer done"},
     ),
+    "no excuse for a skipped phase in `after` from an alternative that only the condition names": (
+        (
+            f"{ARMS}; plain = when(any_of(high > 0, low > 0), after=[high]); "
+            "coded = when(lambda ctx: ctx.has_result(high) or ctx.has_result(low), after=[high]); "
+            "timed = when(lambda ctx: at_time(1) if ctx.has_result(low) else at_time(2), after=[high], timeout=60); "
+            "either = when(any_of(high > 0, low > 0), after=[high, low])"
+        ),
+        {15: "high plain coded timed either", 5: "low either"},
+    ),
     "a function that builds a condition on results": (
         "act = when(lambda ctx: result_above(n, 10)); rest = otherwise(act)",
         {15: "act", 5: "rest"},

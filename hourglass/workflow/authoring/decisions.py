@@ -64,10 +64,12 @@ def build_test(branch: Phase[Any], function: When, earlier: Phases, rules: Rules
     phase = build_bool_phase(branch, test)
     # A fallback replaces the result of the branch, so it cannot stand in for the test.
     on_failure = "continue" if branch.settings.on_failure == "continue" else "fail"
+    # The function must not run where `after` skips its branch.
+    insisted = branch._stated.insisted if rules >= Rules.CHECKED else list_names(branch.settings.after)
     return replace(
         phase,
         settings=replace(phase.settings, on_failure=on_failure),
-        _stated=Stated(required=required, checked=checked, test=function),
+        _stated=Stated(insisted=insisted, required=required, checked=checked, test=function),
     )
 
 

@@ -157,8 +157,14 @@ class Requirements:
             yield Requirement(holds, join_any(map(HasResult, (index, *others))), index)
 
     def _is_not_skipped(self, gate: PhaseIndex, phase: Phase[Any]) -> Requirement:
-        """Return the need for a phase that this one lists, or for an alternative to it that this one names."""
-        named = self.indices((*phase._stated.after, *phase._stated.required, *phase._stated.checked))
+        """Return the need for a phase that this one lists, or for an alternative to it that this one names.
+
+        Only `after` itself can excuse a phase on which it insists.
+        """
+        stated = phase._stated
+        named = self.indices(stated.insisted)
+        if gate not in named:
+            named = self.indices((*stated.after, *stated.required, *stated.checked))
         either = sorted({gate, *self._excluding(gate, named)})
         holds = any_holds(~self.outcomes[index].is_skipped for index in either)
         return Requirement(holds, join_any(map(HasResult, either)), gate)
