@@ -307,6 +307,15 @@ def test_an_alternative_to_a_wait_that_must_come_needs_a_test_that_can_be_false(
         load(f"big = when(n > 5); {phases}; rest = otherwise(wait)").flow.compile()
 
 
+@on_virtual_time
+async def test_a_long_chain_of_functions_does_not_repeat_its_tests_in_every_arm(rules):
+    """With 19 kB of conditions, its registration took 17.7 million gas, which is more than a transaction can have."""
+    arms = (f"a{at} = otherwise(a{at - 1}, when=lambda ctx: ctx.result(n) == {at})" for at in range(1, 12))
+    flow = load("; ".join(["a0 = when(lambda ctx: ctx.result(n) == 0)", *arms, "rest = otherwise(a11)"])).flow
+    assert sum(len(phase.trigger_condition) for phase in flow.compile().phases) < 10_000
+    await check_paths(flow, {0: "a0", 6: "a6", 12: "rest"})
+
+
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
     with pytest.raises(DefinitionError, match="'never' could never run"):
         load("never = conditional(when=all_of(n < 5, n >= 2**255), timeout=60)", "Uint256").flow.compile()

@@ -47,6 +47,10 @@ NEVER_RUNS = (
     "could never run, because its condition contradicts itself, the types of the results that it compares, or the "
     "branches that it follows. Correct the condition or `after`. An alternative must not list its own branch."
 )
+LONG_CONDITION_BYTES = 1_024
+"""The size above which a shorter spelling is preferred. Registration pays about 700 gas for each byte, and the last
+arms of a chain of `otherwise` would each repeat all earlier tests, until it no longer fits into a transaction.
+"""
 
 
 def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[Any]]:
@@ -153,9 +157,14 @@ def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool, must_run: bool 
     if PLANS[phase.phase_type].observes:
         gate = join_all(terms)
         return [phase if gate == Always() else replace(_reading(phase, gate, earlier), _gate=gate)]
+    spelled = []
     for condition in _list_spellings(terms, own, possible, visible, outcomes):
         with suppress(TriggerError):
-            return [_with_condition(phase, condition, earlier)]
+            spelled.append(_with_condition(phase, condition, earlier))
+            if len(spelled[-1].trigger_condition) <= LONG_CONDITION_BYTES:
+                break
+    if spelled:
+        return [min(spelled, key=lambda each: len(each.trigger_condition))]
     waits = [term for term in conjuncts(own) if is_left_to_operators(term)]
     too_long = join_all([*terms, *(term for term in conjuncts(own) if term not in waits)])
     decision = build_decision(_reading(phase, too_long, earlier), too_long)
