@@ -23,6 +23,8 @@ from outages.workflows import OWED, id_of
 URL = "https://claims.example/1"
 OUTAGE_S = HOUR
 """Three executions fail within half of this time."""
+OWN_LIMIT_S = 5
+"""A handler's own timeout, on virtual time. It is shorter than an attempt."""
 
 
 async def refuse_connections(_request):
@@ -60,7 +62,7 @@ async def get_once(ctx):
 
 
 async def get_within_a_limit(ctx):
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(OWN_LIMIT_S):
         return await ctx.http.get(URL)
 
 

@@ -13,6 +13,7 @@ from hourglass.testing.life.episodes import LEAD_S, Episode, Fault
 from hourglass.testing.life.failures import CheckError
 from hourglass.testing.life.faults import KINDS
 from hourglass.testing.life.money import Books
+from hourglass.testing.life.observer import Observer
 from hourglass.testing.life.obstacles import Obstacle
 from hourglass.testing.life.report import Report
 from hourglass.testing.life.story import Life, Story
@@ -28,6 +29,7 @@ class Player:
     """Plays the episodes of one life in a launched world."""
 
     world: World
+    observer: Observer
     invariant: Story | None
     report: Report = field(default_factory=Report)
     played: list[Episode] = field(default_factory=list)
@@ -63,7 +65,7 @@ class Player:
 
         `record_steps` receives the times in an episode at which something was mined.
         """
-        await self.world.stage.observer.start(self.world, self.report)
+        await self.observer.start(self.world, self.report)
         await self._books.open(await self.world.status.read())
         for episode in episodes:
             await self._idle_until(episode.start_s)
@@ -100,7 +102,7 @@ class Player:
         world = self.world
         if episode.has_upgrade:
             await self._idle_until(await world.author.propose_release())
-        await self._idle_until(await world.stage.observer.prepare(episode))
+        await self._idle_until(await self.observer.prepare(episode))
         self._begin()
         start = loop_time()
         self.life.random.seed(episode.seed)
@@ -149,7 +151,7 @@ class Player:
     def _record_wait(self, view: str, start: float, within_s: int) -> None:
         story = name_of(self.played[-1].story) if self.played else "the invariant"
         self.report.delays_s[f"{view} in {story}"].append(loop_time() - start)
-        self.world.stage.observer.record_wait(view, start, within_s)
+        self.observer.record_wait(view, start, within_s)
 
 
 def _require_shown(fault: Fault, healths: list[ServiceHealth]) -> None:

@@ -75,6 +75,7 @@ class _Run:
     setting: Setting
     script: Script
     stage: Stage
+    observer: Observer
     show_time: Callable[[float], None]
     _crash: Exception | None = field(default=None, init=False)
 
@@ -91,13 +92,13 @@ class _Run:
                 else:
                     world.spawn(self._show_progress(world))
                     outcome = await self._play(world)
-                    self.stage.observer.finish()
+                    self.observer.finish()
                     return outcome
         raise launch_error
 
     async def _play(self, world: World) -> Report | Failure:
         script = self.script
-        player = Player(world, self.script.invariant)
+        player = Player(world, self.observer, self.script.invariant)
         world.apis.mock = None if script.api is None else partial(script.api, player.life)
         kinds = [name for name, kind in KINDS.items() if kind.concerns(self.setting.project)]
         planner = Planner(script.stories, kinds, Random(script.seed))
@@ -146,13 +147,14 @@ def run_once(
     setting: Setting, script: Script, show_time: Callable[[float], None], observer: Observer | None = None
 ) -> Report | Failure:
     """Run a life. Raises HourglassError if the project cannot be launched, or the error of its `prepare`."""
+    observer = observer or Observer()
     with (
         _start_anvil() as anvil,
         closing(Evm(anvil.rpc_url)) as evm,
         TemporaryDirectory(prefix="hourglass-life-") as folder,
     ):
-        stage = Stage(evm, anvil.accounts, Path(folder), Timeline(), observer or Observer())
-        return run_simulated(_Run(setting, script, stage, show_time).run, script.seed)
+        stage = Stage(evm, anvil.accounts, Path(folder), Timeline(), observer)
+        return run_simulated(_Run(setting, script, stage, observer, show_time).run, script.seed)
 
 
 @contextmanager

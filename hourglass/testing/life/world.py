@@ -23,7 +23,7 @@ from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.testing.life.apis import Apis
 from hourglass.testing.life.author import Author
-from hourglass.testing.life.avs import Avs
+from hourglass.testing.life.avs import Avs, deploy_avs
 from hourglass.testing.life.chain.endpoints import AuthorEndpoint, NodeEndpoint
 from hourglass.testing.life.chain.evm import Evm
 from hourglass.testing.life.chain.ledger import Ledger
@@ -32,7 +32,6 @@ from hourglass.testing.life.clock import Clock
 from hourglass.testing.life.handlers import WatchedPerformer
 from hourglass.testing.life.history import History
 from hourglass.testing.life.machines import Aggregator, Machine, Operator, Site
-from hourglass.testing.life.observer import Observer
 from hourglass.testing.life.obstacles import Obstacles
 from hourglass.testing.life.project import Project
 from hourglass.testing.life.status import Parties, Status, open_status
@@ -55,6 +54,17 @@ class Setting:
     secrets: Mapping[str, str | MockSecret] | None
 
 
+class StageHooks:
+    """The parts of a world that Hourglass's own tests replace or follow."""
+
+    async def deploy_avs(self, chain: DevelopmentChain, project: Project, operators: int) -> Avs:
+        """Deploy the AVS that runs the project."""
+        return await deploy_avs(chain, project.operator_sets, operators, project.required_stake)
+
+    def record_skip(self, seconds: int) -> None:
+        """Record a skip that is about to begin."""
+
+
 @dataclass(frozen=True, slots=True)
 class Stage:
     """The resources of one run."""
@@ -65,7 +75,7 @@ class Stage:
     folder: Path
     """An empty temporary folder."""
     timeline: Timeline
-    observer: Observer
+    hooks: StageHooks
 
 
 @dataclass(slots=True)
@@ -96,7 +106,7 @@ class World:
 
     def __post_init__(self) -> None:
         self.reads = Reads(Ledger(self.stage.evm))
-        self.clock = Clock(self.reads.ledger, self.stage.observer.record_skip)
+        self.clock = Clock(self.reads.ledger, self.stage.hooks.record_skip)
         rpc = self.endpoints[AUTHOR_URL] = AuthorEndpoint(AUTHOR_URL, self.reads, self.clock.sleep)
         self.endpoints[NEIGHBOUR_URL] = NodeEndpoint(NEIGHBOUR_URL, self.reads)
         accounts = tuple(account.address for account in self.stage.accounts)
@@ -129,7 +139,7 @@ class World:
         """Deploy the AVS and the project's contracts, and run the `prepare` of `story.py`."""
         project = self.setting.project
         chain = DevelopmentChain(AUTHOR_URL, LOCAL_CHAIN, self.stage.accounts, self.chain.rpc)
-        self.avs = await self.stage.observer.deploy_avs(chain, project, self.setting.operators)
+        self.avs = await self.stage.hooks.deploy_avs(chain, project, self.setting.operators)
         self.contracts = await deploy_at_known_addresses(project.folder, chain, self.avs.deployment)
         self.history = self.clock.history = History(
             project, self.avs.deployment, self.stage.evm, self.stage.timeline

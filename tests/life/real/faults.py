@@ -1,4 +1,4 @@
-"""The faults that our own lives add to those of `hourglass.testing.life`. A world's observer is a `Judge`."""
+"""The faults that our own lives add to those of `hourglass.testing.life`. A stage's hooks are a `Judge`."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -42,7 +42,7 @@ REBOOT_S = 90
 
 
 def get_judge(world):
-    return world.stage.observer
+    return world.stage.hooks
 
 
 @asynccontextmanager
