@@ -206,11 +206,13 @@ class StreamFeedWork(Work[TrackedFeed]):
         before, awaits_leader, tracked.limited_at = tracked.stored, self._awaits_leader(tracked), None
         tracked.expire_previous(self.now)
         began_as_read = tracked.is_due_only_for_read
+        led_by = tracked.leading.execution_id
         declined = await self._refresh_feed(tracked)
         tracked.is_due_only_for_read = False
-        # An update that became due during a regular read has restarted the turns. A turn that began for an update
-        # holds, because a tick can restart the turns of a halt during every read.
-        has_turn = not began_as_read or self.now >= self.earliest_start_time(tracked)
+        # A new leader, or an update that became due during a regular read, has restarted the turns. Otherwise a turn
+        # that began for an update holds, because a tick can restart the turns of a halt during every read.
+        has_new_turns = began_as_read or tracked.leading.execution_id != led_by
+        has_turn = not has_new_turns or self.now >= self.earliest_start_time(tracked)
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
         if tracked.consumer is not None and due and not self.stopping.is_set():

@@ -112,6 +112,8 @@ class TrackedFeed:
 
     def follow_execution(self, value: ProvenStreamValue) -> None:
         """Record that the value's execution still ticks, which can change the leader."""
+        if value.execution_id == self.leading.execution_id and value.time < self.leading.time:
+            return
         # The values of overlapping executions alternate, and the leader must not change with each of them.
         has_stopped = value.time > self.leading.time + max(MAX_VALUE_AGE_S, 2 * value.interval_s)
         if has_stopped or value.proof.execution_number >= self.leading.proof.execution_number:

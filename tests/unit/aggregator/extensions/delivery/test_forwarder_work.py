@@ -338,6 +338,32 @@ def test_aggregators_agree_on_the_leader_of_two_executions_that_tick_at_once(fir
     assert (scene.sent, scene.served) == ([(72, BACKUP), (168, BACKUP)], [0, 1])
 
 
+@pytest.mark.parametrize("is_outrun", [True, False])
+def test_a_leader_that_is_replaced_during_its_read_leaves_the_call_to_the_new_one(is_outrun: bool) -> None:
+    async def story(scene: Scene) -> None:
+        await scene.ticks(12, 48)
+        await scene.tick(60)
+        value = await scene.certify(60, execution=LED_BY_BACKUP)
+        await asyncio.sleep(0.01)
+        for work in scene.works:
+            (work.on_value_outrun if is_outrun else work.on_value_certified)(key_of(1), value)
+
+    scene = play([24], story)
+    assert (scene.sent, scene.served) == ([(72, BACKUP)], [0])
+
+
+def test_a_late_tick_does_not_make_the_leading_execution_seem_stopped() -> None:
+    async def story(scene: Scene) -> None:
+        late = await scene.certify(12, execution=LED_BY_BACKUP)
+        for at in range(24, 96, 12):
+            await scene.tick(at, execution=LED_BY_BACKUP)
+        scene.works[0].on_value_outrun(key_of(1), late)
+        await scene.tick(96)
+
+    scene = play([60], story)
+    assert (scene.sent, scene.served) == ([(108, BACKUP)], [0])
+
+
 @pytest.mark.parametrize(("trusted", "sender"), [((1, 2), BACKUP), ((1,), LEADER), ((2,), BACKUP)])
 def test_of_two_versions_only_the_latest_trusted_one_acts(trusted: tuple[int, ...], sender) -> None:
     async def story(scene: Scene) -> None:
