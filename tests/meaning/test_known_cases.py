@@ -31,6 +31,15 @@ from hourglass.operations.review.offline import offline_findings
 from hourglass.testing.fakes.chain.chain import DELIVERIES
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
+from hourglass.workflow.authoring.phase_lists import stored_condition
+from hourglass.workflow.conditions.forms import conjuncts
+from hourglass.workflow.conditions.trigger_conditions import (
+    ResultCompare,
+    alarm_condition,
+    alarm_phases_in,
+    leaves_of,
+)
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.limits import SKIPPED_RESULT
@@ -314,6 +323,57 @@ async def test_a_long_chain_of_functions_does_not_repeat_its_tests_in_every_arm(
     flow = load("; ".join(["a0 = when(lambda ctx: ctx.result(n) == 0)", *arms, "rest = otherwise(a11)"])).flow
     assert sum(len(phase.trigger_condition) for phase in flow.compile().phases) < 10_000
     await check_paths(flow, {0: "a0", 6: "a6", 12: "rest"})
+
+
+@pytest.mark.parametrize(
+    "sell",
+    [
+        "sell = when(quote > 5, after=[big])",
+        "sell = when(all_of(quote > 5, quote < 100, n < 1000), after=[big])",
+        "sell = when(any_of(quote > 5, big > 3), after=[big])",
+        "good = conditional(when=quote > 5, run_if_skipped=True, timeout=60); sell = join([good, big])",
+    ],
+)
+def test_the_chain_skips_a_phase_with_its_listed_branch_whatever_an_observation_returns(latest_rules, sell):
+    quote = "coordination(after=[big], timeout=60, reduce=stake_weighted_median, tolerance='1%')"
+    module = load(f"big = when(n > 10); quote = {quote}; {sell}")
+    module.flow.compile()
+    results = {phase.index: (7).to_bytes(32) for phase in module.flow.phases} | {module.big.index: None}
+    assert module.sell.trigger_condition
+    assert evaluate_from_results(stored_condition(module.sell), results.items()) is False
+
+
+ALARM = "alarm = continuous(interval='6s', until=True, tolerance='exact')"
+
+
+def test_a_long_condition_keeps_its_test_of_an_alarm(latest_rules):
+    act = "when(all_of(found(alarm), first > 0, first < 9, n > 3))"
+    module = load(f"{ALARM}; first = when(found(alarm)); act = {act}")
+    assert alarm_condition(module.alarm.index) in conjuncts(stored_condition(module.act))
+
+
+def test_a_long_condition_gains_no_test_of_an_alarm(latest_rules):
+    steps = "first = when(all_of(found(alarm), n > 3)); second = when(all_of(found(alarm), n <= 3))"
+    act = "when(any_of(all_of(first > 0, n > 3), all_of(first <= 0, n > 3), second > 0, second <= 0), after=[alarm])"
+    module = load(f"{ALARM}; {steps}; act = {act}")
+    assert not list(alarm_phases_in(stored_condition(module.act)))
+
+
+@on_virtual_time
+async def test_a_long_condition_keeps_the_dependencies_that_its_fallback_repeats(latest_rules):
+    step = "immediate(after=[big], timeout=60, run_if_skipped=True)"
+    act = "when(all_of(n > 10, n < 20, step > 0, step < 9), on_failure=spare)"
+    module = load(f"big = when(all_of(n > 10, n < 20)); step = {step}; spare = join([step, n]); act = {act}")
+    await check_paths(module.flow, {15: "big step act", 25: "step"})
+
+
+@pytest.mark.parametrize("trigger", ["source", "operators"])
+def test_a_long_condition_of_a_phase_that_cannot_be_skipped_has_only_comparisons(rules, trigger):
+    """The state machine does not evaluate `HasResult` for such a phase, so a trigger source could not start it."""
+    options = "when=all_of(n > 5, n < 20), timeout=60"
+    act = f"conditional({options}, after=[some], triggered_by={trigger!r})"
+    module = load(f"some = conditional({options}, skip_if_unmet=True); act = {act}", "Uint256")
+    assert {type(leaf) for leaf in leaves_of(stored_condition(module.act))} == {ResultCompare}
 
 
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):

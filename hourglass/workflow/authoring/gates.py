@@ -8,6 +8,7 @@ import inspect
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from hourglass.errors import DefinitionError
@@ -26,7 +27,7 @@ from hourglass.workflow.authoring.requirements import (
 )
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.forms import conjuncts, join_all, tested_phases
-from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold
+from hourglass.workflow.conditions.formulas import FALSE, all_hold
 from hourglass.workflow.conditions.outcomes import Outcomes
 from hourglass.workflow.conditions.shortening import shorten
 from hourglass.workflow.conditions.stored_waits import WaitForm
@@ -34,7 +35,10 @@ from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
     DynamicCondition,
+    HasResult,
     TriggerError,
+    alarm_phases_in,
+    leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.conditions.waiting import is_left_to_operators
@@ -151,16 +155,17 @@ def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool, must_run: bool 
     if must_run and possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known) is FALSE:
         hint = " A function needs every phase that it names, unless it checks `ctx.has_result`."
         raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}{hint if phase._stated.required else ''}")
-    visible = outcomes.ancestors(dependencies)
-    terms = [_spell(need, possible, visible, outcomes, phase) for need in needs]
+    terms = [_spell(need, dependencies, outcomes, phase) for need in needs]
     own = known if phase.when is None else DynamicCondition()
     if PLANS[phase.phase_type].observes:
         gate = join_all(terms)
         return [phase if gate == Always() else replace(_reading(phase, gate, earlier), _gate=gate)]
     spelled = []
-    for condition in _list_spellings(terms, own, possible, visible, outcomes):
+    # Every spelling has the same dependencies, because a fallback must repeat them and they date a phase's calls.
+    reading = _reading(phase, join_all([*terms, own]), earlier)
+    for condition in _list_spellings(reading, terms, own, requirements):
         with suppress(TriggerError):
-            spelled.append(_with_condition(phase, condition, earlier))
+            spelled.append(_with_condition(reading, condition, earlier))
             if len(spelled[-1].trigger_condition) <= LONG_CONDITION_BYTES:
                 break
     if spelled:
@@ -189,14 +194,17 @@ def _with_implied_dependencies(phase: Phase[Any], earlier: Phases) -> Phase[Any]
 
 
 def _spell(
-    need: Requirement, possible: Formula, visible: list[PhaseIndex], outcomes: Outcomes, phase: Phase[Any]
+    need: Requirement, dependencies: list[PhaseIndex], outcomes: Outcomes, phase: Phase[Any]
 ) -> Condition:
     """Return a condition for the requirement. Raises DefinitionError if no results show whether it holds."""
-    if possible.implies(need.holds):
+    possible = outcomes.reaches(dependencies)
+    if possible.implies(need.holds) and outcomes.untrusted.reaches(dependencies).implies(
+        need.holds_untrusted
+    ):
         return Always()
     if outcomes.must_hold(need.plain) & possible is need.holds & possible:
         return need.plain
-    if (condition := shorten(need.holds, possible, visible, outcomes)) is None:
+    if (condition := shorten(need.holds, possible, outcomes.ancestors(dependencies), outcomes)) is None:
         raise DefinitionError(
             f"phase {phase.name!r}: the chain cannot tell whether a phase before it was skipped, or has failed with "
             '`on_failure="continue"`. Remove that option from the phase and its fallbacks, or add '
@@ -206,17 +214,34 @@ def _spell(
 
 
 def _list_spellings(
-    terms: list[Condition], own: Condition, possible: Formula, visible: list[PhaseIndex], outcomes: Outcomes
+    phase: Phase[Any], terms: list[Condition], own: Condition, requirements: Requirements
 ) -> Iterator[Condition]:
-    """Yield equivalent conditions, beginning with the one that is closest to the author's words."""
-    yield join_all([*terms, own])
-    waits = [term for term in conjuncts(own) if is_left_to_operators(term)]
-    decided = [term for term in conjuncts(own) if term not in waits]
-    for shortened, kept in ((terms, [own]), ([*terms, *decided], waits)):
+    """Yield equivalent conditions on the phase's dependencies, beginning with the closest to the author's words.
+
+    They are equivalent whatever an observation's operators sign.
+    """
+    yield (plain := join_all([*terms, own]))
+    outcomes = requirements.outcomes.untrusted
+    dependencies = requirements.indices(phase.settings.after)
+    is_interchangeable = partial(_is_interchangeable, phase)
+    for rewritten in (join_all(terms), plain):
+        shortened = list(filter(is_interchangeable, conjuncts(rewritten)))
+        kept = [term for term in conjuncts(plain) if term not in shortened]
         wanted = all_hold(map(outcomes.must_hold, shortened))
-        relevant = possible & all_hold(map(outcomes.may_hold, kept))
-        if (condition := shorten(wanted, relevant, visible, outcomes)) is not None:
+        relevant = outcomes.reaches(dependencies) & all_hold(map(outcomes.may_hold, kept))
+        if (condition := shorten(wanted, relevant, dependencies, outcomes, is_interchangeable)) is not None:
             yield join_all([condition, *kept])
+
+
+def _is_interchangeable(phase: Phase[Any], term: Condition) -> bool:
+    """Return True if only the term's truth matters, so that a shorter spelling may drop or add it.
+
+    Agents and slashing recognize `found` of a stream by its form. The state machine evaluates `HasResult` only for a
+    phase that it can skip.
+    """
+    if is_left_to_operators(term) or list(alarm_phases_in(term)):
+        return False
+    return can_be_skipped(phase) or not any(isinstance(leaf, HasResult) for leaf in leaves_of(term))
 
 
 def _with_condition(phase: Phase[Any], condition: Condition, earlier: Phases) -> Phase[Any]:

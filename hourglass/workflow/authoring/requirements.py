@@ -15,7 +15,7 @@ from hourglass.workflow.conditions.forms import (
     tested_phases,
     without_negated_comparisons,
 )
-from hourglass.workflow.conditions.formulas import Formula, any_holds
+from hourglass.workflow.conditions.formulas import TRUE, Formula, any_holds
 from hourglass.workflow.conditions.outcomes import Outcomes, Step
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
@@ -45,6 +45,8 @@ class Requirement(NamedTuple):
     """The usual way to test it. It is wrong if, for example, a phase can fail without being skipped."""
     gate: PhaseIndex | None = None
     """The phase that it is about, or None for the test of an earlier alternative."""
+    holds_untrusted: Formula = TRUE
+    """The formula in `Outcomes.untrusted`, if the chain must enforce it whatever an observation's operators sign."""
 
 
 def can_be_skipped(phase: Phase[Any]) -> bool:
@@ -140,9 +142,11 @@ class Requirements:
         # A false test stops a phase that cannot be skipped only by failing it.
         left_to_condition = tested if can_be_skipped(phase) else set()
         insisted, is_met = self.indices(stated.insisted), outcomes.may_hold(stated.condition)
+        is_met_untrusted = outcomes.untrusted.may_hold(stated.condition)
         for gate in self.indices(stated.after):
             need = self._is_not_skipped(gate, phase)
-            if gate not in left_to_condition or (gate in insisted and not is_met.implies(need.holds)):
+            is_implied = is_met.implies(need.holds) and is_met_untrusted.implies(need.holds_untrusted)
+            if gate not in left_to_condition or (gate in insisted and not is_implied):
                 yield need
         # A negated test would hold without a value.
         yield from (self._has_value(index) for index in sorted(negated) if index < len(self.phases))
@@ -167,7 +171,8 @@ class Requirements:
             named = self.indices((*stated.after, *stated.required, *stated.checked))
         either = sorted({gate, *self._excluding(gate, named)})
         holds = any_holds(~self.outcomes[index].is_skipped for index in either)
-        return Requirement(holds, join_any(map(HasResult, either)), gate)
+        holds_untrusted = any_holds(~self.outcomes.untrusted[index].is_skipped for index in either)
+        return Requirement(holds, join_any(map(HasResult, either)), gate, holds_untrusted)
 
     def _excluding(self, index: PhaseIndex, others: Iterable[PhaseIndex]) -> list[PhaseIndex]:
         return [

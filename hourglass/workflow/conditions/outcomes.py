@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
 from hourglass.workflow.conditions.formulas import (
@@ -82,8 +83,9 @@ SUCCEEDS = Outcome(TRUE, TRUE, FALSE, FALSE)
 class Outcomes:
     """The outcomes of a workflow's phases. A fallback that is not defined yet is taken to succeed."""
 
-    def __init__(self, steps: Sequence[Step]) -> None:
+    def __init__(self, steps: Sequence[Step], trusts_observations: bool = True) -> None:
         self.steps = steps
+        self._trusts_observations = trusts_observations
         self._outcomes: dict[PhaseIndex, Outcome] = {}
         self._reached: dict[PhaseIndex, Formula] = {}
         self._primaries = {step.fallback: PhaseIndex(index) for index, step in enumerate(steps)}
@@ -104,6 +106,13 @@ class Outcomes:
                 for phase in definition.phases
             ]
         )
+
+    @cached_property
+    def untrusted(self) -> "Outcomes":
+        """The outcomes if an observation's operators may ignore its gate, which the state machine cannot enforce."""
+        if not any(step.is_placeholder_if_unmet for step in self.steps):
+            return self
+        return Outcomes(self.steps, trusts_observations=False)
 
     def __getitem__(self, index: PhaseIndex) -> Outcome:
         if index not in self._outcomes:
@@ -223,6 +232,8 @@ class Outcomes:
         wait_ends = ~is_decided & self.may_hold(step.condition) & within(Variable(index, "wait ends"), 1, 1)
         if step.wait is not None:
             is_decided, wait_ends = self._starts_handler(index), FALSE
+        if step.is_placeholder_if_unmet and not self._trusts_observations:
+            is_decided = within(Variable(index, "observes"), 1, 1)
         # Only a triggered wait can start its fallback.
         can_fall_back = step.awaits_source and step.on_failure is FailurePolicy.FALLBACK
         has_value = is_decided & succeeds | (wait_ends & succeeds if can_fall_back else wait_ends)

@@ -1,6 +1,6 @@
 """Finds a short condition for a formula, because the state machine stores only about seven tests for a phase."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from hourglass.workflow.conditions.forms import is_number, join_all, join_any
 from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
@@ -20,14 +20,19 @@ Clauses = list[list[Formula]]
 
 
 def shorten(
-    wanted: Formula, possible: Formula, phases: Sequence[PhaseIndex], outcomes: Outcomes
+    wanted: Formula,
+    possible: Formula,
+    phases: Sequence[PhaseIndex],
+    outcomes: Outcomes,
+    is_allowed: Callable[[Condition], bool] = lambda _: True,
 ) -> Condition | None:
     """Return a condition on these phases' results that equals `wanted` wherever `possible` holds.
 
     The search is greedy, so a shorter condition may exist. Returns None if the results cannot tell.
+    `is_allowed` selects the tests that the condition may have, and must accept a test together with its negation.
     """
     tests: Tests = {}
-    for test in _list_tests(wanted, phases, outcomes):
+    for test in filter(is_allowed, _list_tests(wanted, phases, outcomes)):
         tests.setdefault(outcomes.must_hold(test) & possible, test)
     conjunction = _find_clauses(wanted & possible, possible, tests)
     negation = _find_clauses(~wanted & possible, possible, tests)
