@@ -1,7 +1,7 @@
 """Workflows that once loaded and then did something else, on production nodes."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from decimal import Decimal
 
 import httpx
@@ -710,6 +710,20 @@ def test_a_wait_sees_earlier_events_unless_one_could_end_two_waits(latest_rules,
 def test_a_wait_that_would_not_wait_as_written_is_refused(latest_rules, phases, remedy):
     with pytest.raises(DefinitionError, match=remedy):
         load(phases).flow.compile()
+
+
+@pytest.mark.parametrize("options", ["", ", on_failure='continue'"])
+@pytest.mark.parametrize(("lifetime", "is_refused"), [("5m", True), ("never", False)])
+def test_a_later_fallback_cannot_let_an_awaited_call_expire(latest_rules, options, lifetime, is_refused):
+    call = "@flow.immediate(timeout=60, deliver_to={!r}, {})\nasync def {}(ctx: Context) -> Call: ...\n"
+    pay = call.format(FORWARDER, "calls_expire='never', on_failure='spare'", "pay")
+    spare = call.format(FORWARDER, f"calls_expire={lifetime!r}", "spare")
+    wait = f"paid = when(delivered(pay), timeout=60{options})"
+    load(wait, helpers=pay + spare).flow.compile()
+    module = load(wait, helpers=pay)
+    exec(spare, vars(module))
+    with pytest.raises(DefinitionError, match="fallbacks before it") if is_refused else nullcontext():
+        module.flow.compile()
 
 
 def test_a_helper_that_is_defined_after_its_branch_is_refused(latest_rules):

@@ -105,6 +105,11 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
     branch = find_waiting_branch(phase, phases)
     if (wait := branch._wait) is None:
         return compiled
+    if wait.must_come and can_lapse(_awaited_part(known_condition(branch)), _list_lifetimes(phases)):
+        raise DefinitionError(
+            f"phase {branch.name!r}: it waits for the delivery of an owed call, but a fallback that is defined later "
+            "returns a call that is not owed: define the awaited phase's fallbacks before it."
+        )
     if branch is phase and wait.waiter is not None:
         return _after_wait(compiled, branch, phases[wait.waiter])
     window_s = 0 if wait.form is WaitForm.OPEN_ENDED else branch.settings.timeout_s
