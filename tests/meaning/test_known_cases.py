@@ -43,6 +43,8 @@ from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.limits import SKIPPED_RESULT
+from hourglass.workflow.review.published_faults import FaultKind, ReleaseFault
+from hourglass.workflow.review.suspected_faults import find_suspects
 from hourglass.workflow.rules import STATED_RULES, Rules
 
 FORWARDER = "0x" + "f0" * 20
@@ -266,6 +268,10 @@ def test_a_uint256_beside_a_wait_is_corrected_without_rules(condition):
     assert is_corrected
     assert rebuilt != build(Rules.AS_PUBLISHED, "Uint256")[0]
     assert build(Rules.UNSTATED, "int") == build(Rules.AS_PUBLISHED, "int")
+    with following(Rules.UNSTATED):
+        (suspect,) = find_suspects(load(f"act = when({condition}, timeout=60)", "Uint256").flow.phases)
+    assert suspect.fault == ReleaseFault(FaultKind.SIGNED_COMPARISON, "act", ("n",))
+    assert suspect.fits(build(Rules.AS_PUBLISHED, "Uint256")[0])
 
 
 @pytest.mark.parametrize(

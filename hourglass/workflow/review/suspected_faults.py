@@ -122,7 +122,5 @@ def _depends_on_sign(phase: Phase[Any], requirements: Requirements) -> bool:
     needs = requirements.of(phase) if phase._branch and can_be_skipped(phase) else ()
     possible = outcomes.reaches(requirements.indices(phase.settings.after))
     possible &= all_hold(need.holds for need in needs)
-    return any(
-        holds(stated.condition) & possible is not holds(stated.written) & possible
-        for holds in (outcomes.may_hold, outcomes.must_hold)
-    )
+    unsigned, signed = map(outcomes.holds_with_waits, (stated.condition, stated.written))
+    return unsigned & possible is not signed & possible
