@@ -280,6 +280,7 @@ def test_a_uint256_beside_a_wait_is_corrected_without_rules(condition):
         "never = when(n > 10, after=[small])",
         "never = when(all_of(n > 10, PAID), after=[small], timeout=60)",
         "never = when(n > 10, after=[small]); last = join([never])",
+        "never = when(n > 10, after=[small]); last = when(lambda ctx: at_time(5), after=[never], timeout=60)",
     ],
 )
 @on_virtual_time
@@ -380,6 +381,22 @@ def test_a_long_condition_of_a_phase_that_cannot_be_skipped_has_only_comparisons
     act = f"conditional({options}, after=[some], triggered_by={trigger!r})"
     module = load(f"some = conditional({options}, skip_if_unmet=True); act = {act}", "Uint256")
     assert {type(leaf) for leaf in leaves_of(stored_condition(module.act))} == {ResultCompare}
+
+
+@pytest.mark.parametrize("kind", ["Uint256", "list[int]"])
+@on_virtual_time
+async def test_a_delivery_after_found_in_code_still_loads_in_a_corrected_workflow(kind):
+    searched = f"@flow.when(result_equals(n, 3))\nasync def searched(ctx: Context) -> {kind}: ...\n"
+    phases = (
+        "small = when(result_below(n, 5)); some = conditional(when=found(searched), run_if_skipped=True); "
+        f"pay = when(some > 0, deliver_to={FORWARDER!r})"
+    )
+    with following(Rules.AS_PUBLISHED):
+        load(phases, "Uint256", searched).flow.compile()
+    with following(Rules.UNSTATED):
+        flow = load(phases, "Uint256", searched).flow
+        assert flow._is_corrected
+        await check_paths(flow, {4: "small"})
 
 
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
