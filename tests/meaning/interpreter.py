@@ -98,7 +98,7 @@ class Interpreter:
             return STOPPED
         if self.is_guarded(step.name) and not self.may_start(step, ends, world):
             return SKIPPED
-        is_skippable = step.kind in BRANCHES or step.skip_if_unmet or has_found(step.condition)
+        is_skippable = skips_if_unmet(step)
         is_certain = (
             self.is_open_ended(step) and isinstance(world, OpenWorld) and step.on_failure != "continue"
         )
@@ -191,6 +191,10 @@ class Interpreter:
         negated = [name for name in negated_phases(step.condition, self.steps) if name not in is_compared]
 
         def has_alternative(name, among):
+            if self.excludes(name, name):  # It can never run.
+                among = [
+                    other for other in among if self.is_guarded(other) or skips_if_unmet(self.steps[other])
+                ]
             return any(
                 other != name and ends[other] != SKIPPED and self.excludes(name, other) for other in among
             )
@@ -316,6 +320,10 @@ def has_result(end):
 
 def is_something(value):
     return any(value) if isinstance(value, bytes) else bool(value)
+
+
+def skips_if_unmet(step):
+    return step.kind in BRANCHES or step.skip_if_unmet or has_found(step.condition)
 
 
 def has_found(condition):

@@ -280,6 +280,8 @@ def test_a_uint256_beside_a_wait_is_corrected_without_rules(condition):
         "never = when(n > 10, after=[small])",
         "never = when(all_of(n > 10, PAID), after=[small], timeout=60)",
         "never = when(n > 10, after=[small]); last = join([never])",
+        "never = when(n > 10, after=[small]); last = join([never, n])",
+        "never = when(n > 10, after=[small]); last = when(n > 1, after=[never])",
         "never = when(n > 10, after=[small]); last = when(lambda ctx: at_time(5), after=[never], timeout=60)",
     ],
 )
@@ -397,6 +399,17 @@ async def test_a_delivery_after_found_in_code_still_loads_in_a_corrected_workflo
         flow = load(phases, "Uint256", searched).flow
         assert flow._is_corrected
         await check_paths(flow, {4: "small"})
+
+
+@pytest.mark.parametrize("last", ["join([never, n])", "when(n > 1, after=[never])"])
+def test_a_phase_after_one_that_can_never_run_keeps_its_published_definition(last):
+    phases = (
+        f"small = conditional(when=n < 5, timeout=60); never = when(n > 10, after=[small]); last = {last}"
+    )
+    with following(Rules.AS_PUBLISHED):
+        published = load(phases).flow.compile()
+    with following(Rules.UNSTATED):
+        assert load(phases).flow.compile() == published
 
 
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):

@@ -15,7 +15,7 @@ from hourglass.workflow.conditions.forms import (
     tested_phases,
     without_negated_comparisons,
 )
-from hourglass.workflow.conditions.formulas import TRUE, Formula, any_holds
+from hourglass.workflow.conditions.formulas import FALSE, TRUE, Formula, any_holds
 from hourglass.workflow.conditions.outcomes import Outcomes, Step
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
@@ -175,6 +175,11 @@ class Requirements:
         return Requirement(holds, join_any(map(HasResult, either)), gate, holds_untrusted)
 
     def _excluding(self, index: PhaseIndex, others: Iterable[PhaseIndex]) -> list[PhaseIndex]:
+        if self.outcomes.is_taken(index) is FALSE:
+            # A phase that can never run excludes every other, but one that cannot be skipped is no alternative.
+            others = [
+                other for other in others if self.phases[other]._branch or self.phases[other].skip_if_unmet
+            ]
         return [
             other for other in others if other != index and self.outcomes.exclude_each_other(index, other)
         ]
