@@ -54,7 +54,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, CurveType, Ope
 from hourglass.workflow.limits import MAX_TICKS
 from messages.node_permissions import agent_access
 from messages.subjects import PHASES, STREAMS, agent_consumer_name, check_subject, requests_filter
-from messages.types import PhaseRequest, ReportRequest, TickCertificate
+from messages.types import AnyReportRequest, PhaseRequest, TickCertificate
 from messages.wire import decode
 
 MAX_DUTIES = 4_096
@@ -287,7 +287,7 @@ class AgentNode:
                         self.invitations.record(message, loop_time())
                         self.io.missed_ticks.paced_at = self.invitations.paced_at
                 await self._dispatch(message, len(delivery.data))
-            elif isinstance(message, ReportRequest):
+            elif isinstance(message, AnyReportRequest):
                 self.io.metrics.record_message(message)
                 self.reports.handle(message, self.group)
             else:

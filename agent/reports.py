@@ -1,6 +1,6 @@
-"""Signs cross-chain reports: a phase's result as encoded by the `Reports` contract, plus an expiry.
+"""Signs cross-chain reports: a phase's result as the `Reports` contract encodes it, or the next operator table.
 
-    ReportRequest ─▶ journal ─▶ verification pipeline ─▶ signature ─▶ response
+    request ─▶ journal ─▶ verification pipeline ─▶ signature ─▶ response
 
 No handler runs, and the request is not trusted: it only identifies the report to read from the contract. An aggregator
 that withholds a phase's certificate cannot obtain a report, because the source chain does not have that result.
@@ -17,7 +17,7 @@ from agent.signer.port import SigningHistory
 from agent.verification.pipeline import PipelineIO, verify
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.workflow.identifiers import ZERO_ADDRESS
-from messages.types import Attestation, Refusal, ReportRequest
+from messages.types import AnyReportRequest, Attestation, Refusal
 
 MAX_IN_FLIGHT = 64
 """Maximum number of reports signed concurrently. Further requests are dropped, and aggregators resend them."""
@@ -47,12 +47,12 @@ class ReportSigner:
 
     identity: Identity
     io: ReportIO
-    _in_flight: set[ReportRequest] = field(default_factory=set)
+    _in_flight: set[AnyReportRequest] = field(default_factory=set)
     """The requests being handled, with their sender fields cleared. Duplicates are detected by content rather than by
     slot, so a forged request cannot block a valid request for the same slot.
     """
 
-    def handle(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:
+    def handle(self, request: AnyReportRequest, group: asyncio.TaskGroup) -> None:
         """Handle the request in a new task of the group. Duplicates of an in-flight request share its response."""
         is_wanted = not request.wanted or self.identity.operator in request.wanted
         request = replace(request, wanted=(), aggregator=ZERO_ADDRESS)
@@ -60,7 +60,7 @@ class ReportSigner:
             self._in_flight.add(request)
             group.create_task(self._sign_and_publish(request))
 
-    async def _sign_and_publish(self, request: ReportRequest) -> None:
+    async def _sign_and_publish(self, request: AnyReportRequest) -> None:
         try:
             rejection = check_chain_and_contract(request.slot, self.identity)
             if rejection is not None:
@@ -81,7 +81,7 @@ class ReportSigner:
         finally:
             self._in_flight.discard(request)
 
-    async def _get_or_sign_report(self, request: ReportRequest) -> Attestation | Rejection:
+    async def _get_or_sign_report(self, request: AnyReportRequest) -> Attestation | Rejection:
         journaled = await self.io.read_signed_history(request.slot)
         if isinstance(journaled, Rejection):
             return journaled
@@ -90,4 +90,4 @@ class ReportSigner:
         verified = await verify(request, self.identity, self.io)
         if isinstance(verified, Rejection):
             return verified
-        return await verified.attest(verified.snapshot.signable[request.slot.execution_id])
+        return await verified.attest(verified.snapshot.report_for(request.slot))

@@ -17,7 +17,7 @@ from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.console.node_data import ConsolePage, ConsoleSection
 from aggregator.event_dispatcher import EventSubscriber
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.responses import ResponseHandler
+from aggregator.report_signatures import ReportSignatures
 from aggregator.sending.sending_order import SendingOrder
 from aggregator.session_driver import SessionDependencies
 from aggregator.signals import Signal
@@ -27,7 +27,6 @@ from aggregator.tables.outlook import TableOutlook
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
 from aggregator.work.ticking_streams import TickingStreams
-from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.port import Chain, EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
@@ -53,6 +52,8 @@ class NodeCore:
     turns: LeaderRotation
     edges: SessionDependencies
     """The bus, signature verification and other I/O dependencies."""
+    reports: ReportSignatures
+    """Collects operators' signatures of reports and handovers."""
     source: PhaseSource
     """The source of data about executions, their workflows and their sponsors."""
     phases: PhaseWork
@@ -93,10 +94,6 @@ class Extension(Protocol):
     def contracts(self) -> Sequence[EventContract[Any]]:
         """Return the contracts whose events the jobs need, besides the state machine."""
         return ()
-
-    def response_handlers(self) -> Mapping[ContractKind, ResponseHandler]:
-        """Return the extension's handlers for operators' responses, keyed by `ContractKind`."""
-        return {}
 
     def transaction_labels(self) -> Mapping[type[Call], str]:
         """Return a metric label for each contract call that the extension makes.

@@ -31,6 +31,7 @@ from aggregator.evidence.round_conflicts import CommittedAt, RoundConflicts
 from aggregator.extension import ExtensionFactory, Job, NodeCore
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import COMMON, AggregatorMetrics
+from aggregator.report_signatures import ReportSignatures
 from aggregator.responses import ResponseHandler, ResponseRouter
 from aggregator.sending.account_balance import AccountBalance
 from aggregator.sending.gas_cover import GasCover
@@ -262,6 +263,7 @@ def _build_node(
 
     running_needs = partial(list_running_needs, sessions.values(), source, streams.tables)
     outlook = TableOutlook(contracts.table_checks, [running_needs])
+    reports = ReportSignatures(bus, edges.backend, edges.checks, lambda: turns.pace)
     core = NodeCore(
         config=config,
         chain=chain,
@@ -269,6 +271,7 @@ def _build_node(
         order=order,
         turns=turns,
         edges=edges,
+        reports=reports,
         source=source,
         phases=phases,
         speculation=speculation,
@@ -280,11 +283,10 @@ def _build_node(
     )
     extensions = [factory(core) for factory in factories]
     followed: list[EventContract[Any]] = []
-    handlers: dict[ContractKind, ResponseHandler] = {}
+    handlers: dict[ContractKind, ResponseHandler] = {ContractKind.REPORT: reports.receive}
     for extension in extensions:
         jobs += extension.jobs()
         followed += extension.contracts()
-        handlers |= extension.response_handlers()
         source.causes.register(extension.classify_sponsor)
         metrics.register_calls(extension.transaction_labels())
     if mailbox is not None:

@@ -51,7 +51,7 @@ class ResponseRouter:
     sessions: dict[ContractKind, PhaseWork]
     """The jobs that collect operators' signatures, keyed by the `ContractKind` that each job serves."""
     handlers: Mapping[ContractKind, ResponseHandler] = field(default_factory=dict)
-    """The extensions' response handlers, for each `ContractKind` that has no job in `sessions`."""
+    """The response handler for each `ContractKind` that has no job in `sessions`."""
     intake: OperatorIntake = field(default_factory=OperatorIntake)
     refused: Counter[Reason] = field(default_factory=Counter)
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)

@@ -223,6 +223,39 @@ class Reason(Enum):
             "with the next one."
         ),
     )
+    TABLE_NOT_FINAL = (
+        "table_not_final", Fault.NOBODY,
+        "The next operator table is not in a finalized block, according to this operator's endpoint.",
+        "A handover is signed only once the refresh is finalized, which takes 13 to 19 minutes on Ethereum.",
+        (
+            "Nothing to do: the request is resent. If other operators see the table as final, replace this node's RPC "
+            "endpoint."
+        ),
+    )
+    HANDOVER_INVALID = (
+        "handover_invalid", Fault.AGGREGATOR,
+        "The handover does not lead from one operator table to a later one.",
+        "The request's slot belongs to another verifier, operator set or table, or the new table is not the later one.",
+        "Report the sending aggregator to the AVS. The agent's refusal was correct.",
+    )
+    TABLE_FALSE = (
+        "table_false", Fault.PEER,
+        "An operator table for a destination chain differs from the stake chain's.",
+        (
+            "Two thirds of the stake have signed a false handover, or the AVS's timelock has installed a false table. "
+            "Whoever has the keys in that table can forge every result on the destination chain."
+        ),
+        (
+            "The guardian must run `hourglass guardian stop` for that chain at once. The arbiter can then slash the "
+            "signers, and the owner ejects them and resets the chain with `hourglass avs apply`."
+        ),
+    )
+    DESTINATION_FROZEN = (
+        "destination_frozen", Fault.WORLD,
+        "A destination chain's latest operator table has expired.",
+        "No handover reached the chain for 10 days. An expired table can hand nothing over, so work there has stopped.",
+        "The AVS's owner must reset the chain with `hourglass avs apply`, which takes the timelock's delay.",
+    )
 
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────
     WRONG_ROUND = (

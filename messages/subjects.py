@@ -3,6 +3,7 @@
 ```
 phase.<set>.<execution>.<phase>                  PhaseRequest    ┐ stream PHASES
 phase.<set>.<report>.0                           ReportRequest   │
+phase.<set>.<report>.0                           HandoverRequest │
 task.<set>.<hash>                                PhaseRequest    │
 propose.<set>.<execution>.<phase>                Proposal        │
 propose.<set>.<execution>.<phase>                ShortProposal   │
@@ -32,6 +33,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, PhaseIndex
 from messages.types import (
     Attestation,
+    HandoverRequest,
     Observation,
     PhaseRequest,
     Proposal,
@@ -46,6 +48,7 @@ from messages.wire import MAX_MESSAGE_BYTES, Message
 VERB_OF = {
     PhaseRequest: "phase",
     ReportRequest: "phase",
+    HandoverRequest: "phase",
     Proposal: "propose",
     ShortProposal: "propose",
     TickCertificate: "tick",

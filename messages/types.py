@@ -101,6 +101,24 @@ class ReportRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class HandoverRequest:
+    """Requests agents to sign a later operator table for the destination chains. It is answered like a report."""
+
+    slot: ObservationSlot
+    """A report's slot, which also identifies the table whose operators sign."""
+    operator_set: OperatorSetId
+    successor: ReferenceTimestamp
+    """The timestamp of the table to sign. Agents read its contents from the stake chain."""
+    wanted: tuple[Address, ...]
+    """The operators that should respond. An empty list means all operators."""
+    aggregator: Address
+    """The sending aggregator's address, used only for logs."""
+
+
+AnyReportRequest = ReportRequest | HandoverRequest
+
+
+@dataclass(frozen=True, slots=True)
 class Proposal:
     """Proposes a set of observations to reduce. It contains no result: each agent computes the result itself."""
 

@@ -50,6 +50,7 @@ from messages.fields import (
 )
 from messages.types import (
     Attestation,
+    HandoverRequest,
     Observation,
     PhaseRequest,
     Proposal,
@@ -79,6 +80,7 @@ A proposal with 1,024 observations uses a third of this limit.
 Message = (
     PhaseRequest
     | ReportRequest
+    | HandoverRequest
     | Proposal
     | ShortProposal
     | TickCertificate
@@ -117,6 +119,16 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "phase_index": UINT32_FIELD,
             "number": integer_codec(MSGPACK_UINT),
             "result": RESULT,
+            "wanted": list_codec(ADDRESS, MAX_OPERATORS),
+            "aggregator": ADDRESS,
+        },
+    ),
+    "handover_request": (
+        HandoverRequest,
+        {
+            "slot": OBSERVATION_SLOT,
+            "operator_set": OPERATOR_SET,
+            "successor": UINT32_FIELD,
             "wanted": list_codec(ADDRESS, MAX_OPERATORS),
             "aggregator": ADDRESS,
         },

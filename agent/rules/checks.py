@@ -257,6 +257,10 @@ class ReportSnapshot:
     destination: tuple[int, Address] | None = None
     """The destination chain's ID and the consumer there."""
 
+    def report_for(self, slot: ObservationSlot) -> bytes:
+        """Return the bytes to sign in a slot that has passed `check_report`."""
+        return self.signable[slot.execution_id]
+
 
 def reject_unless(holds: bool, reason: Reason, detail: str = "") -> Rejection | None:
     """Return a rejection with the given reason and detail if `holds` is false.

@@ -20,6 +20,7 @@ from hourglass.monitoring.metrics import CommonMetrics, Histogram, Metric, Metri
 from hourglass.reasons import Fault, Reason
 from messages.types import (
     Attestation,
+    HandoverRequest,
     Observation,
     PhaseRequest,
     Proposal,
@@ -166,6 +167,7 @@ METRICS = (
 KINDS: Mapping[type[Message], str] = {
     PhaseRequest: "request",
     ReportRequest: "report",
+    HandoverRequest: "report",
     Proposal: "proposal",
     ShortProposal: "proposal",
     TickCertificate: "tick",

@@ -29,6 +29,7 @@ from agent.rules.checks import (
     check_tolerance,
     speculative_round,
 )
+from agent.rules.handovers import HandoverSnapshot, check_handover
 from agent.rules.series_checks import build_tick_scope, check_series_proposal, check_tick_certificate
 from agent.rules.short_proposals import check_short_proposal
 from agent.rules.signing_times import (
@@ -66,7 +67,9 @@ from hourglass.workflow.starting_event import EventPosition
 from hourglass.workflow.streams.series import alarm_plan_of
 from hourglass.workflow.streams.tick_clock import LEAD_S
 from messages.types import (
+    AnyReportRequest,
     Attestation,
+    HandoverRequest,
     Observation,
     PhaseRequest,
     Proposal,
@@ -80,13 +83,15 @@ NO_INPUTS = InputsHash(bytes(WORD_BYTES))
 """The inputs hash of a cross-chain report. It is zero because no handler computes a report."""
 ABOVE_ANY_WATERMARK = ChainTime(2**40)
 """A start time so late that the journal's check for outdated history always passes. It is used for cross-chain reports,
-which cannot be slashed and so do not need that check. The value is the largest time that remote signers of all releases
-accept.
+which cannot be slashed as conflicting signatures, and so do not need that check. The value is the largest time that
+remote signers of all releases accept.
 """
 NOT_CERTIFIED = Rejection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signature does not verify.")
 
-Message = AggregatorMessage | ReportRequest
-E = TypeVar("E", ChainSnapshot, ReportSnapshot)
+Message = AggregatorMessage | AnyReportRequest
+AnyReportSnapshot = ReportSnapshot | HandoverSnapshot
+AnySnapshot = ChainSnapshot | AnyReportSnapshot
+E = TypeVar("E", bound=AnySnapshot)
 KnownTicks = Callable[[TickScope], Mapping[Tick, CertifiedTick]]
 """A function that returns the tick certificates that the agent has already verified for a phase attempt."""
 
@@ -146,9 +151,7 @@ class PipelineIO(Protocol):
         """The operator's signer."""
         ...
 
-    async def read_snapshot(
-        self, slot: ObservationSlot, message: Message
-    ) -> ChainSnapshot | ReportSnapshot | Rejection:
+    async def read_snapshot(self, slot: ObservationSlot, message: Message) -> AnySnapshot | Rejection:
         """Read the slot's state from the chain. The message only identifies what to read and is not trusted."""
         ...
 
@@ -238,11 +241,11 @@ async def verify(
 ) -> SigningPermit[ChainSnapshot] | Rejection: ...
 @overload
 async def verify(
-    message: ReportRequest, identity: Identity, io: PipelineIO
-) -> SigningPermit[ReportSnapshot] | Rejection: ...
+    message: AnyReportRequest, identity: Identity, io: PipelineIO
+) -> SigningPermit[AnyReportSnapshot] | Rejection: ...
 async def verify(
     message: Message, identity: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
-) -> SigningPermit[ChainSnapshot] | SigningPermit[ReportSnapshot] | Rejection:
+) -> SigningPermit[ChainSnapshot] | SigningPermit[AnyReportSnapshot] | Rejection:
     """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
     slot = message.slot.observation_slot
     if rejection := check_chain_and_contract(slot, identity) or _check_slot_kind(message):
@@ -253,13 +256,16 @@ async def verify(
     is_release = isinstance(snapshot, ChainSnapshot) and snapshot.release is not None
     if rejection := _check_rules(message, snapshot, identity):
         return _as_public(rejection, is_release)
+    if isinstance(snapshot, HandoverSnapshot):
+        # No execution has caused a table, and the request embeds no certificate.
+        return _issue_report_permit(slot, snapshot, io.signing)
     event = await io.check_cause(_execution_origin(slot, message, snapshot))
     if isinstance(event, Rejection):
         return replace(event, is_about_release=True) if is_release else event
     if rejection := await _check_tick_signatures(message, snapshot, io, known):
         return _as_public(rejection, is_release)
     if isinstance(snapshot, ReportSnapshot):
-        return SigningPermit(snapshot, io.signing, _unsigned_report(slot, snapshot))
+        return _issue_report_permit(slot, snapshot, io.signing)
     if event is not None:
         if event.calls_rejection is not None and returns_calls(snapshot.phase):
             return _as_public(event.calls_rejection, is_release)
@@ -270,7 +276,7 @@ async def verify(
     return _issue_signing_permit(message, snapshot, identity, io.signing)
 
 
-def _find_kept_result(snapshot: ChainSnapshot | ReportSnapshot, slot: Slot) -> bytes | None:
+def _find_kept_result(snapshot: AnySnapshot, slot: Slot) -> bytes | None:
     return snapshot.find_kept_result(slot.phase_index) if isinstance(snapshot, ChainSnapshot) else None
 
 
@@ -283,14 +289,15 @@ def _as_public(rejection: Rejection, is_release: bool) -> Rejection:
 def _check_slot_kind(message: Message) -> Rejection | None:
     """Check that the message type matches the slot kind. The kind selects the digest format that gets signed."""
     kind = message.slot.kind
-    if isinstance(message, ReportRequest) == (kind is ContractKind.REPORT):
+    if isinstance(message, AnyReportRequest) == (kind is ContractKind.REPORT):
         return None
     return Rejection(Reason.WRONG_CONTRACT, f"A {type(message).__name__} cannot name the slot of a {kind}.")
 
 
-def _check_rules(
-    message: Message, snapshot: ChainSnapshot | ReportSnapshot, identity: Identity
-) -> Rejection | None:
+def _check_rules(message: Message, snapshot: AnySnapshot, identity: Identity) -> Rejection | None:
+    if isinstance(message, HandoverRequest):
+        assert isinstance(snapshot, HandoverSnapshot)
+        return check_handover(message, snapshot, identity)
     if isinstance(message, ReportRequest):
         assert isinstance(snapshot, ReportSnapshot)
         return check_report(message, snapshot, identity)
@@ -410,12 +417,15 @@ def _unsigned_result(
     )
 
 
-def _unsigned_report(slot: ObservationSlot, snapshot: ReportSnapshot) -> UnsignedAttestation:
+def _issue_report_permit(
+    slot: ObservationSlot, snapshot: AnyReportSnapshot, signing: SigningIO
+) -> SigningPermit[AnyReportSnapshot]:
     table = snapshot.table
     pinned = table.operator_set, NO_INPUTS, table.reference_timestamp
-    return UnsignedAttestation(
+    unsigned = UnsignedAttestation(
         slot.in_round(Round(0)), *pinned, b"", ABOVE_ANY_WATERMARK, _ecdsa_domain(table)
     )
+    return SigningPermit(snapshot, signing, unsigned)
 
 
 def _ecdsa_domain(table: AnyTable) -> bytes | None:

@@ -19,7 +19,7 @@ from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.tables.acceptance import TableChecker
-from hourglass.chain.tables.refreshing import open_own_verifiers
+from hourglass.chain.tables.refreshing import OwnVerifier, open_own_verifiers
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.guards import find_guard
@@ -72,7 +72,7 @@ async def open_contracts(
         renewals=open_renewals(chain, config.chain),
         meters=EvmMeters(chain),
         fee_records=FolderStore(),
-        verifiers=partial(open_own_verifiers, chain) if contracts.has_own_tables else None,
+        verifiers=partial(_open_verifiers, chain, other_chains) if contracts.has_own_tables else None,
         services=partial(
             open_paced_sources,
             chain,
@@ -82,6 +82,15 @@ async def open_contracts(
         ),
     )
     return contracts, extensions
+
+
+async def _open_verifiers(chain: EvmChain, other_chains: Sequence[DestinationChain]) -> list[OwnVerifier]:
+    """Return the AVS's own verifiers, and let each destination chain's client recognize their reimbursements."""
+    verifiers = await open_own_verifiers(chain)
+    for other in other_chains:
+        if isinstance(other.sender.chain, EvmChain):
+            other.sender.chain.known_verifiers.update(verifier.address for verifier in verifiers)
+    return verifiers
 
 
 def _share_reads(chain: EvmChain, guard: Address | None, config: ChainConfig) -> None:

@@ -59,5 +59,5 @@ def aggregator_extensions(
         build_schedules,
         partial(FeesExtension, meters, fee_records),
         build_services,
-        partial(TablesExtension, verifiers),
+        partial(TablesExtension, verifiers, [destination.sender for destination in other_chains]),
     ]

@@ -44,6 +44,7 @@ PHASE_RESULT = keccak(
 REPORT = keccak(
     b"Report(uint256 chainId,address reports,bytes32 reportId,uint32 referenceTimestamp,bytes32 reportHash)"
 )
+HANDOVER = keccak(b"Handover(address verifier,bytes32 operatorSetKey,uint32 referenceTimestamp)")
 PHASE_INPUTS = keccak(b"PhaseInputs(bytes32 payloadHash,uint32[] dependencies,bytes32[] resultHashes)")
 PHASE_TRIGGER = keccak(b"PhaseTrigger(bytes32 inputsHash,bytes32 dataHash)")
 DOMAIN = keccak(b"EIP712Domain(string name,string version,uint256 chainId,address verifyingContract)")
@@ -202,6 +203,11 @@ def expiring_report_id(base_id: bytes, expires_at: int) -> bytes:
 def report_id_with_definition(expiring_id: bytes, definition_hash: bytes) -> bytes:
     """Compute `ReportDigests.idWithDefinition`, the ID of an expiring report that carries a definition hash."""
     return hash_words(expiring_id, definition_hash)
+
+
+def handover_id(verifier: Address, operator_set: OperatorSetId, successor: int) -> bytes:
+    """Compute the report ID of a handover to the table with this timestamp, as `AvsVerifier.handoverHash` does."""
+    return hash_words(HANDOVER, verifier, operator_set.key, successor)
 
 
 def report_message_hash(slot: Slot, report: bytes) -> MessageHash:

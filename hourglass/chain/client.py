@@ -96,6 +96,7 @@ class EvmChain(ContractCalls):
         self.next_nonce, self.mined_nonce = submission.next_nonce, submission.mined_nonce
         self.fees, self.new_storage_slot_gas = submission.fees, submission.new_storage_slot_gas
         self.send, self.calldata_of = submission.send, submission.calldata_of
+        self.known_verifiers = submission.known_verifiers
         self.calls_of, self.check_sending = submission.calls_of, submission.check_sending
 
     @classmethod

@@ -481,10 +481,10 @@ MUTANTS = (
     Mutant(
         "invalid signers of reports are trusted again",
         "one operator with bad signatures holds up all results for other chains",
-        "aggregator/extensions/delivery/jobs/report_signatures.py",
+        "aggregator/report_signatures.py",
         "        collection.invalid_signers.update(certified.operators)\n",
         "",
-        test="tests/unit/aggregator/extensions/delivery/test_report_signatures.py::test_flood_of_bad_signatures_blocks_nothing",
+        test="tests/unit/aggregator/test_report_signatures.py::test_flood_of_bad_signatures_blocks_nothing",
     ),
     Mutant(
         "a destination chain's failure is blamed on the consumer",

@@ -20,7 +20,6 @@ from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.disarmed_streams import DisarmedStreamWork
 from aggregator.extensions.delivery.jobs.pending_results import STREAM_RESULT_NOT_DELIVERED, PendingDelivery
-from aggregator.extensions.delivery.jobs.report_signatures import ReportSignatures
 from aggregator.extensions.delivery.jobs.reports import CrossChainDeliveries, ReportWork
 from aggregator.extensions.delivery.jobs.stream_feeds import (
     FEED_REFRESH_INTERVAL_S,
@@ -36,10 +35,8 @@ from aggregator.extensions.delivery.metrics import (
     remote_delivery_metric_families,
 )
 from aggregator.leader_rotation import WorkState, delivery_retry_policy
-from aggregator.responses import ResponseHandler
 from aggregator.sending.sending_order import SendingOrder
 from aggregator.sending.sponsorship import SponsorshipResolver, read_bool_with_timeout
-from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import SELECTOR_BYTES
@@ -145,9 +142,6 @@ class DeliveryExtension(Extension):
         reports = reports if other_chains else None
         self._causes, self._payers = core.source.causes, payers
         self._contracts = [contract for contract in (deliveries, reports) if contract is not None]
-        self._signatures = ReportSignatures(
-            core.edges.bus, core.edges.backend, core.edges.checks, lambda: core.turns.pace
-        )
         self._local = None if deliveries is None else _build_local_job(core, deliveries)
         self._remote: list[ReportWork] = []
         self._feeds: list[StreamFeedWork] = []
@@ -164,7 +158,7 @@ class DeliveryExtension(Extension):
         self._add_stream_jobs(core, self._local, core.sender, core.chain)
         if reports is not None:
             for destination in other_chains:
-                job = _build_remote_job(core, self._local, reports, self._signatures, destination)
+                job = _build_remote_job(core, self._local, reports, destination)
                 self._remote.append(job)
                 self._add_stream_jobs(core, job, destination.sender, destination.sender.chain)
         core.trust_checks.extend(check.trusts_successor for check in self._checks)
@@ -197,10 +191,6 @@ class DeliveryExtension(Extension):
     def contracts(self) -> Sequence[EventContract[Any]]:
         """Return the contracts whose events the aggregator follows: `Deliveries` and `Reports`."""
         return self._contracts
-
-    def response_handlers(self) -> Mapping[ContractKind, ResponseHandler]:
-        """Return the handler that collects operators' signatures of cross-chain reports."""
-        return {ContractKind.REPORT: self._signatures.receive} if self._remote else {}
 
     def transaction_labels(self) -> Mapping[type[Call], str]:
         """Return the label of delivery transactions."""
@@ -261,7 +251,6 @@ def _build_remote_job(
     core: NodeCore,
     local: DeliveryWork,
     reports: Reports,
-    signatures: ReportSignatures,
     destination: DestinationChain,
 ) -> ReportWork:
     chain_id = destination.deliveries.chain_id
@@ -275,7 +264,7 @@ def _build_remote_job(
             local.deliveries,
             reports,
             destination.deliveries,
-            signatures,
+            core.reports,
             destination.reimbursements,
         ),
         send=SendingOrder(destination.sender.send, core.source.causes.classify_sponsor).send_deferred,

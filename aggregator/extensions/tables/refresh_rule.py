@@ -6,7 +6,7 @@ from enum import Enum
 
 from aggregator.leader_rotation import DAY_S, backoff_s
 from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
-from hourglass.chain.calls import FeeQuote
+from hourglass.chain.calls import FeeQuote, Receipt
 from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.chain.transactions.pricing import BASE_FEE_GROWTH, reimbursable_price
@@ -20,6 +20,10 @@ MAX_GAS_WAIT_S = TRANSPORT_GRACE_S - 3_600
 """The longest wait for cheaper gas. The last hour before the table is overdue is left for failover."""
 FIRST_PAUSE_S = 1_800.0
 MAX_PAUSE_S = DAY_S
+POLLS_PER_SURVEY = 10
+"""Verifiers, their sets and their balances rarely change, so only every tenth poll reads them."""
+REPAID_PERCENT = 90
+"""The share of its cost from which a call counts as repaid. The verifier measures slightly less than the receipt."""
 
 
 class Hold(Enum):
@@ -48,6 +52,19 @@ def waits_for_cheaper_gas(age_s: int, quote: FeeQuote) -> bool:
 def is_covered(gas: int, quote: FeeQuote, balance_wei: int) -> bool:
     """Return True if the balance reimburses a refresh even if the base fee rises as far as its transaction allows."""
     return gas * BASE_FEE_GROWTH * reimbursable_price(quote) <= balance_wei
+
+
+def is_repaid(receipt: Receipt) -> bool:
+    """Return True if the verifier has reimbursed a refresh or a handover."""
+    return 100 * receipt.credited_wei >= REPAID_PERCENT * receipt.cost_wei
+
+
+@dataclass(frozen=True, slots=True)
+class Funds:
+    """A verifier's balance, and the number of times that it refreshes all tables. None if no table has stake."""
+
+    balance_wei: int
+    refreshes: int | None
 
 
 def count_funded_refreshes(balance_wei: int, row_counts: Iterable[int]) -> int | None:

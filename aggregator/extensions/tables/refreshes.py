@@ -13,7 +13,7 @@ from typing import Any
 import structlog
 
 from aggregator.extensions.tables import refresh_rule
-from aggregator.extensions.tables.refresh_rule import Hold, Losses, Need
+from aggregator.extensions.tables.refresh_rule import POLLS_PER_SURVEY, Funds, Hold, Losses, Need
 from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
@@ -26,13 +26,9 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 
-POLLS_PER_SURVEY = 10
-"""Verifiers, their sets and their balances rarely change, so only every tenth poll reads them."""
 RETRY_POLICY = RetryPolicy(
     initial_backoff_s=15.0, max_backoff_s=600.0, max_local_backoff_s=180.0, event_timeout_s=60.0
 )
-REPAID_PERCENT = 90
-"""The share of its cost from which a refresh counts as repaid. The verifier measures slightly less than the receipt."""
 NOT_DUE = "RefreshNotDue"
 
 OpenVerifiers = Callable[[], Awaitable[Sequence[TableRefresher]]]
@@ -68,14 +64,6 @@ class DueRefresh:
     """None for an optional refresh, which only follows moved stake."""
     hold: Hold | None = None
     is_ready: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Funds:
-    """A verifier's balance, and the number of times that it refreshes all tables. None if no table has stake."""
-
-    balance_wei: int
-    refreshes: int | None
 
 
 @dataclass(eq=False, kw_only=True)
@@ -268,7 +256,7 @@ class RefreshWork(Work[DueRefresh]):
 
     def _record_receipt(self, item: DueRefresh, receipt: Receipt) -> None:
         log.info("refreshed a table", gas_used=receipt.gas_used, **self.log_fields(item))
-        if 100 * receipt.credited_wei >= REPAID_PERCENT * receipt.cost_wei:
+        if refresh_rule.is_repaid(receipt):
             return
         self.unpaid_wei += receipt.net_cost_wei
         if item.cause is RefreshCause.STAKE:

@@ -38,6 +38,8 @@ class TransactionSubmitter:
 
     calls: ContractCalls
     sending: ErrorAdviceRpc | None = None
+    known_verifiers: set[Address] = field(default_factory=set, init=False)
+    """The AVS's own verifiers on a destination chain, where no state machine names them. Their payments count."""
     _outage: tuple[ChainError, float] | None = field(default=None, init=False)
     """The error and time of the latest transaction, if it got no response or an unknown rejection."""
     _vaults: set[Address] = field(default_factory=set, init=False)
@@ -183,7 +185,8 @@ class TransactionSubmitter:
     async def _verifiers(self) -> list[Address]:
         """Return the state machine's verifiers. The client with which an AVS is deployed has no state machine."""
         read = partial(self.calls.view_or_none, self.calls.machine, self.calls.state_machine)
-        return [address for view in ("verifier", "ecdsaVerifier") if (address := await read(view))]
+        named = [address for view in ("verifier", "ecdsaVerifier") if (address := await read(view))]
+        return [*named, *self.known_verifiers]
 
     async def _fee_vault(self) -> Address:
         (vault,) = await self.calls.read("feeVault")

@@ -322,6 +322,72 @@ RULES = (
         "refreshes themselves, and moved stake counts only from the next regular refresh.",
     ),
     Rule(
+        "HourglassFalseTable",
+        MetricSeries("hourglass_aggregator_false_tables") > 0,
+        0,
+        AlertSeverity.CRITICAL,
+        "Block {{ $labels.block }} of chain {{ $labels.chain }} stored a false operator table for set "
+        "{{ $labels.operator_set }}.",
+        "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` "
+        "at once. Then follow the manual's page reference/operator-tables#after-a-false-handover.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassQuorumSignedFalseTable",
+        MetricSeries("hourglass_aggregator_handover_failing", {"reason": "table_false"}) > 0,
+        0,
+        AlertSeverity.CRITICAL,
+        "A quorum of set {{ $labels.operator_set }} has signed a false operator table for chain {{ $labels.chain }}.",
+        "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` at once, unless "
+        "this node's own RPC endpoint is wrong.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassTableAuditIncomplete",
+        MetricSeries("hourglass_aggregator_table_audit_gap_seconds") > 10 * MINUTE_S,
+        0,
+        AlertSeverity.WARNING,
+        "A false operator table on chain {{ $labels.chain }} could have gone unnoticed for "
+        "{{ $value | humanizeDuration }}.",
+        "Check this node's RPC endpoints of that chain and of the stake chain. The log has the error.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassHandoverLate",
+        # Finality takes 20 minutes. A chain whose table was refreshed on time has six more days.
+        Now() - MetricSeries("hourglass_aggregator_handover_due_timestamp_seconds") > 2 * HOUR_S,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "Chain {{ $labels.chain }} has lacked the next operator table of set {{ $labels.operator_set }} for "
+        "{{ $value | humanizeDuration }}.",
+        "Work there stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that "
+        "table's stake must run their agents, including operators that have left. If they will not, the owner must "
+        "reset the chain with `hourglass avs apply`, which takes the timelock's delay.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassHandoverFails",
+        MetricSeries("hourglass_aggregator_handover_failing") > 0,
+        30 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} cannot hand the operator table of set {{ $labels.operator_set }} over to chain "
+        "{{ $labels.chain }}: {{ $labels.reason }}.",
+        "The log has the details, and the manual's page of reason codes the remedy. Check this node's balance and RPC "
+        "endpoint on that chain, and whether operators are signing.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassDestinationVerifierBalanceLow",
+        MetricSeries("hourglass_aggregator_verifier_funded_handovers") < 5,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "The verifier on chain {{ $labels.chain }} can reimburse only {{ $value }} more handovers of set "
+        "{{ $labels.operator_set }}.",
+        "Send ether to the verifier on that chain, or run `hourglass avs apply --key FILE`. Without ether, "
+        "aggregators pay for handovers themselves.",
+        shows_cause=False,
+    ),
+    Rule(
         "HourglassBalanceLow",
         MetricSeries("hourglass_aggregator_balance_ether") < 0.05,
         5 * MINUTE_S,

@@ -39,6 +39,7 @@ from hourglass.workflow.limits import (
 from messages.subjects import Subject, check_subject, requests_filter, subject_of
 from messages.types import (
     Attestation,
+    HandoverRequest,
     Observation,
     PhaseRequest,
     Proposal,
@@ -117,6 +118,14 @@ messages: st.SearchStrategy[Message] = st.one_of(
         uint32.map(PhaseIndex),
         st.integers(0, 2**64 - 1),
         small,
+        st.lists(addresses, max_size=4).map(tuple),
+        addresses,
+    ),
+    st.builds(
+        HandoverRequest,
+        report_slots,
+        operator_sets,
+        uint32,
         st.lists(addresses, max_size=4).map(tuple),
         addresses,
     ),

@@ -15,8 +15,8 @@ from typing import Any
 
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
-from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from aggregator.leader_rotation import WorkState, retry_forever
+from aggregator.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot

@@ -9,13 +9,13 @@ import pytest
 from support import samples
 
 from aggregator.event_dispatcher import EventDispatcher
-from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport
 from aggregator.extensions.delivery.jobs.reports import (
     CrossChainDeliveries,
     ReportWork,
 )
 from aggregator.extensions.delivery.metrics import remote_delivery_metric_families
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.report_signatures import CertifiedReport
 from hourglass.certificate.certificates import EcdsaCertificate
 from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S

@@ -8,8 +8,8 @@ import pytest
 from support import samples
 from support.cases import report_samples
 
-from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from aggregator.leader_rotation import TimingConfig
+from aggregator.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.certificate.digests import message_hash

@@ -1,4 +1,4 @@
-"""Collects operators' signatures of cross-chain reports and aggregates them into certificates.
+"""Collects operators' signatures of cross-chain reports and handovers, and aggregates them into certificates.
 
 The aggregator publishes a request, and repeats it with backoff until the signers' stake reaches the threshold. It then
 verifies the aggregate signature once. If that check fails, it logs and drops the invalid signatures and continues.
@@ -27,7 +27,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, BasisPoints, Digest, MessageHash
 from messages.subjects import subject_of
-from messages.types import Attestation, Observation, Refusal, ReportRequest
+from messages.types import AnyReportRequest, Attestation, Observation, Refusal, ReportRequest
 from messages.wire import encode
 
 CERTIFY_TIMEOUT_S = 60.0
@@ -54,7 +54,7 @@ class CertifiedReport:
 class _SignatureCollection:
     """The state of signature collection for one report."""
 
-    request: ReportRequest
+    request: AnyReportRequest
     table: AnyTable
     tally: Tally
     reports_by_digest: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
@@ -107,9 +107,11 @@ class _SignatureCollection:
         signed = max((self.tally.stake_of(digest)[0] for digest in self.reports_by_digest), default=0)
         refusal_counts = Counter(reason.code for reason in self.refusals.values())
         refusal_summary = ", ".join(f"{count} × {code}" for code, count in refusal_counts.most_common())
-        share = (
-            f"{100 * signed / total:.0f} % of the stake signed the report to chain {self.request.chain_id}"
-        )
+        if isinstance(self.request, ReportRequest):
+            subject = f"the report to chain {self.request.chain_id}"
+        else:
+            subject = f"the handover to the table at {self.request.successor}"
+        share = f"{100 * signed / total:.0f} % of the stake signed {subject}"
         return f"{share}. Refusals: {refusal_summary}." if refusal_summary else f"{share}."
 
 
@@ -127,7 +129,7 @@ class ReportSignatures:
     )
 
     async def certify(
-        self, request: ReportRequest, table: AnyTable, threshold: BasisPoints
+        self, request: AnyReportRequest, table: AnyTable, threshold: BasisPoints
     ) -> CertifiedReport:
         """Request signatures and return the certified report. Raises `ChainError(QUORUM_NOT_REACHED)` on timeout."""
         slot = request.slot

@@ -1,0 +1,243 @@
+"""The aggregator job that hands the AVS's operator tables over to one destination chain.
+
+    a later table is finalized ─▶ the destination's latest table signs it ─▶ `handOver`
+
+Tables are handed over in order, because a stream can act only on chains that have the table with which it started. The
+verifier accepts each handover once, which makes restarts, reorgs and other senders harmless.
+"""
+
+import asyncio
+from collections.abc import Coroutine, Iterable
+from dataclasses import dataclass, field
+from math import inf
+from typing import Any
+
+import structlog
+
+from aggregator.extensions.tables import refresh_rule
+from aggregator.extensions.tables.known_sets import ListSets
+from aggregator.extensions.tables.refreshes import RETRY_POLICY
+from aggregator.leader_rotation import RetryState
+from aggregator.report_signatures import ReportSignatures
+from aggregator.session_driver import SendCall
+from aggregator.work.base import Work
+from hourglass.certificate.digests import handover_id
+from hourglass.certificate.slots import report_slot
+from hourglass.chain.calls import Receipt
+from hourglass.chain.port import Chain
+from hourglass.chain.tables.handing_over import build_handover_call, estimate_handover_wei
+from hourglass.chain.tables.stored import HandoverTerms, StoredTable, VerifierAtBlock, has_expired
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
+from messages.types import HandoverRequest
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True, eq=False)
+class DestinationSet:
+    """An operator set's tables on the destination chain."""
+
+    operator_set: OperatorSetId
+    verifier: Address
+    missing_since: ReferenceTimestamp | None = None
+    """The timestamp of the stake chain's oldest table that is later than the destination's latest."""
+    failure: Reason | None = None
+    """The latest obstacle to a handover."""
+    due: "DueHandover | None" = None
+    funded_handovers: int | None = None
+    """How often the destination's verifier could reimburse this set's handover. None until the chain has a table."""
+    funds_read_at: float = -inf
+
+
+@dataclass(slots=True, eq=False)
+class DueHandover:
+    """A finalized table that the destination chain would accept next."""
+
+    tracked: DestinationSet
+    signed_under: ReferenceTimestamp
+    successor: StoredTable
+    terms: HandoverTerms
+    progress: RetryState
+
+
+@dataclass(eq=False, kw_only=True)
+class HandoverWork(Work[DueHandover]):
+    """Polls both chains' verifiers, and sends due handovers. Use it only from the event loop."""
+
+    source: Chain
+    destination: Chain
+    list_sets: ListSets
+    signatures: ReportSignatures
+    send: SendCall
+    head_poll_s: float
+    sets: dict[OperatorSetId, DestinationSet] = field(default_factory=dict)
+    unpaid_wei: int = 0
+    """The cost of this process's successful handovers that the verifiers did not reimburse."""
+
+    @property
+    def poll_s(self) -> float:
+        """The seconds between two polls. New tables come from the stake chain, so its block time counts."""
+        return refresh_rule.poll_interval_s(self.turns.pace.block_s, self.head_poll_s)
+
+    # ── Finding due handovers ─────────────────────────────────────────────────────────────────────────
+
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the task that keeps `sets` up to date."""
+        return (self._poll_forever(),)
+
+    async def _poll_forever(self) -> None:
+        while True:
+            try:
+                for operator_set, verifier in (await self.list_sets()).items():
+                    self.sets.setdefault(operator_set, DestinationSet(operator_set, verifier))
+            except ChainError as error:
+                log.info("the verifiers could not be read", reason=error.reason.code, detail=error.detail)
+            for tracked in list(self.sets.values()):
+                if tracked.due is None or not tracked.due.progress.is_in_flight:
+                    await self._poll(tracked)
+            self.wakeup.set()
+            await asyncio.sleep(self.poll_s)
+
+    async def _poll(self, tracked: DestinationSet) -> None:
+        try:
+            await self._assess(tracked)
+        except ChainError as error:
+            if error.reason is not tracked.failure:
+                fields = self._identify(tracked)
+                log.warning(
+                    "no table can be handed over", reason=error.reason.code, detail=error.detail, **fields
+                )
+            tracked.failure = error.reason
+
+    async def _assess(self, tracked: DestinationSet) -> None:
+        """Update `tracked` from both chains. Raises ChainError, also if no handover could succeed."""
+        operator_set = tracked.operator_set
+        destination = await VerifierAtBlock.at_head(self.destination, tracked.verifier)
+        latest = await destination.read_latest_timestamp(operator_set)
+        if tracked.due is not None and tracked.due.signed_under != latest:
+            tracked.due = None
+        if not latest:
+            # The owner has not seeded this chain with the set.
+            tracked.missing_since = None
+            tracked.failure = None
+            return
+        if has_expired(latest, destination.block.timestamp):
+            tracked.due = None
+            raise ChainError(
+                Reason.DESTINATION_FROZEN, f"The chain's latest table, at {latest}, has expired."
+            )
+        await self._read_funds(tracked, destination, latest)
+        source = await VerifierAtBlock.at_head(self.source, tracked.verifier)
+        missing = await source.read_tables_after(operator_set, latest)
+        tracked.missing_since = missing[0].timestamp if missing else None
+        if missing:
+            await self._choose_successor(tracked, latest, missing, await destination.read_terms(operator_set))
+        if tracked.due is None:
+            tracked.failure = None
+
+    async def _choose_successor(
+        self,
+        tracked: DestinationSet,
+        latest: ReferenceTimestamp,
+        missing: list[StoredTable],
+        terms: HandoverTerms,
+    ) -> None:
+        """Make the oldest table that the chain would accept due, once it is finalized. Raises ChainError."""
+        successor = next((table for table in missing if table.total_weight >= terms.min_stake), None)
+        due = tracked.due
+        if due is not None and (due.successor, due.terms) == (successor, terms):
+            return
+        tracked.due = None
+        if successor is None:
+            raise ChainError(
+                Reason.REQUIRED_STAKE_NOT_MET,
+                f"The new table has {missing[-1].total_weight:,} shares, but the chain requires {terms.min_stake:,}.",
+            )
+        if successor.block <= await self.source.finalized_block_number():
+            tracked.due = DueHandover(tracked, latest, successor, terms, RetryState(self.now, RETRY_POLICY))
+            tracked.failure = None
+
+    async def _read_funds(self, tracked: DestinationSet, destination: VerifierAtBlock, latest: int) -> None:
+        if self.now < tracked.funds_read_at + refresh_rule.POLLS_PER_SURVEY * self.poll_s:
+            return
+        table = await destination.require_table(tracked.operator_set, latest)
+        balance_wei = await self.destination.balance(tracked.verifier)
+        tracked.funded_handovers = balance_wei // estimate_handover_wei(table.rows, self.destination.chain_id)
+        tracked.funds_read_at = self.now
+
+    # ── Handing over ──────────────────────────────────────────────────────────────────────────────────
+
+    def pending_items(self) -> Iterable[DueHandover]:
+        """Return the due handovers, beginning with the table that expires first."""
+        due = (tracked.due for tracked in self.sets.values() if tracked.due is not None)
+        return sorted(due, key=lambda item: item.signed_under)
+
+    def earliest_start_time(self, item: DueHandover) -> float:
+        """Return the start of this node's turn. A turn includes a poll, because the leader may poll last."""
+        if not self.turns.allowlist:
+            return inf
+        seed = ExecutionId(
+            handover_id(item.tracked.verifier, item.tracked.operator_set, item.successor.timestamp)
+        )
+        turn_s = self.poll_s + 2 * self.turns.leader_turn_s
+        return max(item.progress.since, item.progress.next_try) + len(self.turns.predecessors(seed)) * turn_s
+
+    async def process_item(self, item: DueHandover) -> None:
+        """Collect the signatures, and send the handover if it is still due."""
+        tracked = item.tracked
+        try:
+            await self._assess(tracked)
+            if tracked.due is not item:
+                return
+            certificate = await self._certify(item)
+            if self.stopping.is_set():
+                return
+            snapshot = item.successor.snapshot
+            receipt = await self.send(
+                build_handover_call(tracked.verifier, tracked.operator_set, snapshot, certificate)
+            )
+        except ChainError as error:
+            tracked.failure = error.reason
+            raise
+        item.progress.mark_done(self.now)
+        tracked.failure = None
+        tracked.funds_read_at = -inf
+        self._record_receipt(item, receipt)
+        await self._poll(tracked)
+
+    async def _certify(self, item: DueHandover) -> bytes:
+        """Return the encoded certificate of the table that this node has read. Raises ChainError."""
+        operator_set = item.tracked.operator_set
+        timestamp = item.successor.timestamp
+        identifier = handover_id(item.tracked.verifier, operator_set, timestamp)
+        slot = report_slot(self.source.chain_id, item.terms.reports, identifier, item.signed_under)
+        request = HandoverRequest(slot, operator_set, timestamp, (), self.turns.me)
+        signers = await self.source.operator_table(operator_set, item.signed_under)
+        certified = await self.signatures.certify(request, signers, item.terms.threshold)
+        if certified.report != item.successor.snapshot:
+            raise ChainError(
+                Reason.TABLE_FALSE, f"A quorum has signed other contents for the table at {timestamp}."
+            )
+        return certified.certificate.encode()
+
+    def _record_receipt(self, item: DueHandover, receipt: Receipt) -> None:
+        log.info("handed a table over", gas_used=receipt.gas_used, **self.log_fields(item))
+        if refresh_rule.is_repaid(receipt):
+            return
+        self.unpaid_wei += receipt.net_cost_wei
+        log.warning(
+            "a handover was not reimbursed",
+            cost_wei=receipt.cost_wei,
+            paid_wei=receipt.credited_wei,
+            advice=f"Send ether to the verifier {item.tracked.verifier} on that chain, or run `hourglass avs apply`.",
+            **self.log_fields(item),
+        )
+
+    def log_fields(self, item: DueHandover) -> dict[str, object]:
+        """Return the log fields that identify the chain, the set and the new table."""
+        return {**self._identify(item.tracked), "table": item.successor.timestamp}
+
+    def _identify(self, tracked: DestinationSet) -> dict[str, object]:
+        return {"chain": self.destination.chain_id, "set": str(tracked.operator_set)}

@@ -1,0 +1,177 @@
+"""Production nodes hand tables over to the real verifier of a second chain, and notice every false one."""
+
+import pytest
+from support.chain.handover_chains import (
+    AGGREGATOR,
+    OPERATORS,
+    STAKE_ETHER,
+    derive_account,
+    start_handover_chains,
+)
+from support.chain.own_verifiers import REPORTS, build_table, certify_by
+from support.waiting import eventually
+
+from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
+from hourglass.chain.tables.own import encode_snapshot
+
+pytestmark = pytest.mark.processes
+
+FOUNDERS = OPERATORS[:3]
+FORGER = derive_account("forger")
+STAKE_WEI = STAKE_ETHER * 10**18
+BOTH_CURVES = pytest.mark.parametrize("chains", ["bn254", "ecdsa"], indirect=True)
+
+
+@pytest.fixture
+async def chains(request, monkeypatch):
+    monkeypatch.setattr("aggregator.extensions.tables.refresh_rule.MIN_POLL_S", 0.1)
+    monkeypatch.setattr("aggregator.report_signatures.CERTIFY_TIMEOUT_S", 3)
+    # The test sends the refreshes, so that it knows each table.
+    monkeypatch.setattr("aggregator.extensions.tables.refreshes.RefreshWork.background_pollers", lambda _: ())
+    async with start_handover_chains(getattr(request, "param", "bn254")) as started:
+        yield started
+
+
+async def rebuild(chains, timestamp, operators):
+    domain = await chains.source.domain_separator() if chains.curve == "ecdsa" else None
+    return build_table(chains.key, timestamp, {account.secret: STAKE_WEI for account in operators}, domain)
+
+
+async def hand_over(chains, signers, keys, snapshot):
+    """Send a handover that these keys have signed without their agents."""
+    message = await chains.destination.read(
+        "handoverHash", chains.key, REPORTS, signers.reference_timestamp, snapshot
+    )
+    certificate = certify_by(signers, message, [account.secret for account in keys])
+    await chains.destination.send("handOver", chains.key, snapshot, certificate.encode())
+
+
+async def forge(chains, timestamp):
+    """Let the founders hand over to a table that has only the forger, and return that table."""
+    seeded = await chains.latest(chains.destination)
+    false = await rebuild(chains, timestamp, [FORGER])
+    await hand_over(
+        chains, await rebuild(chains, seeded.timestamp, FOUNDERS), FOUNDERS, encode_snapshot(false)
+    )
+    return false
+
+
+async def balance(anvil, address):
+    return int(await anvil.request("eth_getBalance", str(address), "latest"), 16)
+
+
+@BOTH_CURVES
+async def test_tables_that_piled_up_arrive_in_order_and_the_aggregator_is_repaid(chains):
+    await chains.join(OPERATORS[3])
+    tables = [await chains.refresh(12)]
+    await chains.leave(OPERATORS[0])
+    tables += [await chains.refresh(12), await chains.refresh()]
+    anvil = chains.destination.anvil
+    own_wei = await balance(anvil, AGGREGATOR.address)
+    fund_wei = await balance(anvil, chains.destination.address)
+    # One operator of each table is missing.
+    async with chains.run_agents(*OPERATORS[1:4]), chains.run_aggregator() as aggregator:
+        await eventually(lambda: chains.has(tables[-1]), details=aggregator.failures)
+        await eventually(lambda: not aggregator.samples("handover_due_timestamp_seconds"))
+        assert aggregator.job("handovers").unpaid_wei == 0
+        assert not aggregator.failures()
+        assert not aggregator.samples("false_tables")
+    for table in tables:
+        assert (await chains.table(chains.destination, table.timestamp)).snapshot == table.snapshot
+    paid_wei = fund_wei - await balance(anvil, chains.destination.address)
+    assert 0 <= own_wei - await balance(anvil, AGGREGATOR.address) < paid_wei / 10
+
+
+async def test_a_table_waits_for_finality_and_an_empty_verifier_does_not_hold_it_up(chains):
+    await chains.destination.anvil.fund(chains.destination.address, 0)
+    table = await chains.refresh(is_final=False)
+    async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
+        (due,) = await eventually(lambda: aggregator.samples("handover_due_timestamp_seconds"))
+        assert due.value == table.timestamp
+        assert not list(aggregator.job("handovers").pending_items())
+        assert [sample.value for sample in aggregator.samples("verifier_funded_handovers")] == [0]
+        await chains.finalize()
+        await eventually(lambda: aggregator.job("handovers").unpaid_wei)
+    assert await chains.has(table)
+
+
+async def test_when_over_a_third_leaves_the_handover_waits_for_their_agents(chains):
+    await chains.leave(*FOUNDERS[:2])
+    table = await chains.refresh(12)
+    async with chains.run_agents(FOUNDERS[2]), chains.run_aggregator() as aggregator:
+        assert await eventually(aggregator.failures) == {"quorum_not_reached"}
+        assert not await chains.has(table)
+        async with chains.run_agents(FOUNDERS[0]):
+            await eventually(lambda: chains.has(table))
+
+
+async def test_a_table_below_the_minimum_stake_is_skipped(chains):
+    await chains.reset((await chains.latest(chains.source)).snapshot, min_stake=3 * STAKE_WEI)
+    await chains.leave(FOUNDERS[0])
+    small = await chains.refresh(12)
+    async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
+        assert await eventually(aggregator.failures) == {"required_stake_not_met"}
+        await chains.join(OPERATORS[3])
+        table = await chains.refresh(12)
+        await eventually(lambda: chains.has(table))
+    assert not await chains.has(small)
+
+
+async def test_an_unattended_chain_is_frozen_until_a_reset(chains):
+    table = await chains.refresh(OWN_TABLE_LIFETIME_S + 1)
+    async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
+        assert await eventually(aggregator.failures) == {"destination_frozen"}
+        await chains.reset(table.snapshot)
+        following = await chains.refresh()
+        await eventually(lambda: chains.has(following))
+        await eventually(lambda: not aggregator.failures())
+
+
+@BOTH_CURVES
+async def test_a_false_table_behind_a_true_one_pages_until_the_reset(chains):
+    true = await chains.refresh()
+    false = await forge(chains, true.timestamp - 1)
+    block = (await chains.latest(chains.destination)).block
+    await hand_over(chains, false, [FORGER], true.snapshot)
+    async with chains.run_aggregator() as aggregator:
+        (alarm,) = await eventually(lambda: aggregator.samples("false_tables"))
+        assert alarm.labels == {"chain": "31338", "operator_set": str(chains.key), "block": str(block)}
+        await chains.reset(true.snapshot)
+        await eventually(lambda: not aggregator.samples("false_tables"))
+
+
+async def test_a_false_table_with_a_true_timestamp_pages(chains):
+    true = await chains.refresh(is_final=False)
+    async with chains.run_aggregator() as aggregator:
+        await eventually(lambda: aggregator.job("audit of tables").incomplete_since is None)
+        await forge(chains, true.timestamp)
+        await eventually(lambda: aggregator.samples("false_tables"))
+
+
+async def test_the_owners_false_table_pages_even_with_an_unchanged_timestamp(chains):
+    true = await chains.latest(chains.source)
+    async with chains.run_aggregator() as aggregator:
+        audit = aggregator.job("audit of tables")
+        await eventually(lambda: audit._compared)
+        await chains.reset(encode_snapshot(await rebuild(chains, true.timestamp, [FORGER])))
+        await eventually(lambda: aggregator.samples("false_tables"))
+
+
+async def test_a_table_ahead_of_the_stake_chains_endpoint_is_a_gap_until_that_catches_up(chains):
+    ahead = await chains.source.anvil.block_timestamp() + 3_600
+    await chains.destination.anvil.mine_at(ahead)
+    await forge(chains, ahead)
+    async with chains.run_aggregator() as aggregator:
+        await eventually(lambda: aggregator.samples("table_audit_gap_seconds")[0].value > 0.5)
+        assert not aggregator.samples("false_tables")
+        await chains.pass_time(1)
+        await eventually(lambda: aggregator.samples("false_tables"))
+
+
+async def test_an_aggregator_does_not_relay_a_table_that_it_has_not_read(chains, monkeypatch):
+    table = await chains.refresh()
+    false = encode_snapshot(await rebuild(chains, table.timestamp, [FORGER]))
+    monkeypatch.setattr("agent.rules.handovers.HandoverSnapshot.report_for", lambda *_: false)
+    async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
+        assert await eventually(aggregator.failures) == {"table_false"}
+    assert not await chains.has(table)
