@@ -227,6 +227,57 @@ groups:
           summary: "The verifier {{ $labels.verifier }} can reimburse only {{ $value }} more refreshes of its operator tables."
           description: "Send ether to the verifier, or run `hourglass avs apply --key FILE`. Without ether, aggregators pay for refreshes themselves, and moved stake counts only from the next regular refresh."
 
+      - alert: HourglassFalseTable
+        expr: >-
+          hourglass_aggregator_false_tables > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Block {{ $labels.block }} of chain {{ $labels.chain }} stored a false operator table for set {{ $labels.operator_set }}."
+          description: "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` at once. Then follow the manual's page reference/operator-tables#after-a-false-handover."
+
+      - alert: HourglassQuorumSignedFalseTable
+        expr: >-
+          hourglass_aggregator_handover_failing{reason=~"table_false"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A quorum of set {{ $labels.operator_set }} has signed a false operator table for chain {{ $labels.chain }}."
+          description: "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` at once, unless this node's own RPC endpoint is wrong."
+
+      - alert: HourglassTableAuditIncomplete
+        expr: >-
+          hourglass_aggregator_table_audit_gap_seconds > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "A false operator table on chain {{ $labels.chain }} could have gone unnoticed for {{ $value | humanizeDuration }}."
+          description: "Check this node's RPC endpoints of that chain and of the stake chain. The log has the error."
+
+      - alert: HourglassHandoverLate
+        expr: >-
+          time() - hourglass_aggregator_handover_due_timestamp_seconds > 7200
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Chain {{ $labels.chain }} has lacked the next operator table of set {{ $labels.operator_set }} for {{ $value | humanizeDuration }}."
+          description: "Work there stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that table's stake must run their agents, including operators that have left. If they will not, the owner must reset the chain with `hourglass avs apply`, which takes the timelock's delay."
+
+      - alert: HourglassHandoverFails
+        expr: >-
+          hourglass_aggregator_handover_failing > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot hand the operator table of set {{ $labels.operator_set }} over to chain {{ $labels.chain }}: {{ $labels.reason }}."
+          description: "The log has the details, and the manual's page of reason codes the remedy. Check this node's balance and RPC endpoint on that chain, and whether operators are signing."
+
+      - alert: HourglassDestinationVerifierBalanceLow
+        expr: >-
+          hourglass_aggregator_verifier_funded_handovers < 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The verifier on chain {{ $labels.chain }} can reimburse only {{ $value }} more handovers of set {{ $labels.operator_set }}."
+          description: "Send ether to the verifier on that chain, or run `hourglass avs apply --key FILE`. Without ether, aggregators pay for handovers themselves."
+
       - alert: HourglassBalanceLow
         expr: >-
           hourglass_aggregator_balance_ether < 0.05

@@ -591,6 +591,72 @@ tests:
               summary: "The verifier 0x02 can reimburse only 4 more refreshes of its operator tables."
               description: "Send ether to the verifier, or run `hourglass avs apply --key FILE`. Without ether, aggregators pay for refreshes themselves, and moved stake counts only from the next regular refresh."
 
+  - name: a false table, a late handover, and a destination chain that cannot be audited
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_false_tables{instance="a", chain="10", operator_set="0x01/1", block="7"}
+        values: "1x200"
+      - series: hourglass_aggregator_handover_failing{instance="a", chain="10", operator_set="0x01/1", reason="table_false"}
+        values: "1x200"
+      - series: hourglass_aggregator_table_audit_gap_seconds{instance="a", chain="10"}
+        values: "0+60x200"
+      - series: hourglass_aggregator_handover_due_timestamp_seconds{instance="a", chain="10", operator_set="0x01/1"}
+        values: "0x200"
+      - series: hourglass_aggregator_verifier_funded_handovers{instance="a", chain="10", operator_set="0x01/1"}
+        values: "4x200"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: HourglassFalseTable
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "a", chain: "10", operator_set: "0x01/1", block: "7"}
+            exp_annotations:
+              summary: "Block 7 of chain 10 stored a false operator table for set 0x01/1."
+              description: "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` at once. Then follow the manual's page reference/operator-tables#after-a-false-handover."
+      - eval_time: 0m
+        alertname: HourglassQuorumSignedFalseTable
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "a", chain: "10", operator_set: "0x01/1", reason: "table_false"}
+            exp_annotations:
+              summary: "A quorum of set 0x01/1 has signed a false operator table for chain 10."
+              description: "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` at once, unless this node's own RPC endpoint is wrong."
+      - eval_time: 6m
+        alertname: HourglassDestinationVerifierBalanceLow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a", chain: "10", operator_set: "0x01/1"}
+            exp_annotations:
+              summary: "The verifier on chain 10 can reimburse only 4 more handovers of set 0x01/1."
+              description: "Send ether to the verifier on that chain, or run `hourglass avs apply --key FILE`. Without ether, aggregators pay for handovers themselves."
+      - eval_time: 10m
+        alertname: HourglassTableAuditIncomplete
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: HourglassTableAuditIncomplete
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a", chain: "10"}
+            exp_annotations:
+              summary: "A false operator table on chain 10 could have gone unnoticed for 11m 0s."
+              description: "Check this node's RPC endpoints of that chain and of the stake chain. The log has the error."
+      - eval_time: 29m
+        alertname: HourglassHandoverFails
+        exp_alerts: []
+      - eval_time: 31m
+        alertname: HourglassHandoverFails
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a", chain: "10", operator_set: "0x01/1", reason: "table_false"}
+            exp_annotations:
+              summary: "a cannot hand the operator table of set 0x01/1 over to chain 10: table_false."
+              description: "The log has the details, and the manual's page of reason codes the remedy. Check this node's balance and RPC endpoint on that chain, and whether operators are signing."
+      - eval_time: 120m
+        alertname: HourglassHandoverLate
+        exp_alerts: []
+      - eval_time: 130m
+        alertname: HourglassHandoverLate
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "a", chain: "10", operator_set: "0x01/1"}
+            exp_annotations:
+              summary: "Chain 10 has lacked the next operator table of set 0x01/1 for 2h 10m 0s."
+              description: "Work there stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that table's stake must run their agents, including operators that have left. If they will not, the owner must reset the chain with `hourglass avs apply`, which takes the timelock's delay."
+
   - name: a chain that stands still, events that are not followed, a bus that takes nothing, a second signature refused
     interval: 1m
     input_series:

@@ -19,6 +19,8 @@ channels:
         $ref: '#/components/messages/phase_request'
       report_request:
         $ref: '#/components/messages/report_request'
+      handover_request:
+        $ref: '#/components/messages/handover_request'
     parameters:
       set:
         $ref: '#/components/parameters/set'
@@ -131,6 +133,7 @@ operations:
     messages:
     - $ref: '#/channels/phase/messages/phase_request'
     - $ref: '#/channels/phase/messages/report_request'
+    - $ref: '#/channels/phase/messages/handover_request'
   task:
     action: receive
     channel:
@@ -344,6 +347,60 @@ components:
                 allOf:
                 - $ref: '#/components/schemas/result'
                 description: The phase's result. It is included because the chain may store only its hash.
+              wanted:
+                type: array
+                items:
+                  $ref: '#/components/schemas/address'
+                maxItems: 1024
+                description: The operators that should respond. An empty list means all operators.
+              aggregator:
+                allOf:
+                - $ref: '#/components/schemas/address'
+                description: The sending aggregator's address, used only for logs.
+    handover_request:
+      name: handover_request
+      title: HandoverRequest
+      summary: Requests agents to sign a later operator table for the destination chains. It is answered like a
+        report.
+      headers:
+        type: object
+        properties:
+          traceparent:
+            type: string
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
+      payload:
+        type: object
+        required:
+        - v
+        - t
+        - b
+        properties:
+          v:
+            const: 1
+            description: The protocol version.
+          t:
+            const: handover_request
+            description: The message type.
+          b:
+            type: object
+            required:
+            - slot
+            - operator_set
+            - successor
+            - wanted
+            - aggregator
+            properties:
+              slot:
+                allOf:
+                - $ref: '#/components/schemas/observation_slot'
+                description: A report's slot, which also identifies the table whose operators sign.
+              operator_set:
+                allOf:
+                - $ref: '#/components/schemas/operator_set'
+              successor:
+                allOf:
+                - $ref: '#/components/schemas/uint32_field'
+                description: The timestamp of the table to sign. Agents read its contents from the stake chain.
               wanted:
                 type: array
                 items:

@@ -395,7 +395,7 @@ def gas(
         monthly = _import_benchmark("monthly_gas")
         price_wei = round(gas_price * 10**9)
         refreshes = _run_benchmark(
-            "Refreshing operator tables", _import_benchmark("own_tables").measure(price_wei)
+            "Refreshing and handing over operator tables", _import_benchmark("own_tables").measure(price_wei)
         )
         months = _run_benchmark("Playing a month of each template", monthly.measure(price_wei))
         for gwei in monthly.BASE_FEES_GWEI:

@@ -1,4 +1,4 @@
-"""Measures the gas of a refresh of an AVS's own verifiers."""
+"""Measures the gas of a refresh and a handover in an AVS's own verifiers."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -16,6 +16,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, read_storage_prices
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.gas import ETHER, read_new_slots
+from hourglass.devtools.bench.handovers import measure_handover
 from hourglass.extensions.costs.executions import MONTH_S
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import (
@@ -23,7 +24,7 @@ from hourglass.localnet.deployment import (
 )
 from hourglass.localnet.own_tables import Member, OwnTableContracts, deploy_with_own_tables
 from hourglass.testing.chain_under_test import SET
-from hourglass.workflow.identifiers import OperatorSetId
+from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp
 
 MONTH_REFRESHES = MONTH_S // REFRESH_INTERVAL_S
 """The regular refreshes of one operator set in a month."""
@@ -38,7 +39,7 @@ NEW_ACCOUNT_GAS_AFTER_FORK = 120 * AMSTERDAM.code_byte - 25_000
 
 
 async def measure(gas_price_wei: int, sizes: Sequence[int] = SET_SIZES) -> list[dict[str, Any]]:
-    """Return a row for the regular refresh of each curve's set, at each of these ascending sizes.
+    """Return rows for the regular refresh and the handover of each curve's set, at each of these ascending sizes.
 
     The set has one strategy, and the verifier reimburses the caller.
     """
@@ -53,10 +54,9 @@ async def measure(gas_price_wei: int, sizes: Sequence[int] = SET_SIZES) -> list[
                 members = [_make_member(number) for number in range(admitted, size)]
                 await contracts.admit(dict.fromkeys(CURVES, members))
                 admitted = size
-                rows += [
-                    await _measure_refresh(chain, contracts, curve, size, gas_price_wei)
-                    for curve in OPERATOR_SETS
-                ]
+                for curve in OPERATOR_SETS:
+                    rows.append(await _measure_refresh(chain, contracts, curve, size, gas_price_wei))
+                    rows.append(await _measure_handover(chain, contracts, curve, size))
     return rows
 
 
@@ -92,4 +92,21 @@ async def _measure_refresh(
         "paid back": "",
         "after the fork": after_fork,
         "ether a month": round(MONTH_REFRESHES * receipt.gas_used * gas_price_wei / ETHER, 5),
+    }
+
+
+async def _measure_handover(
+    chain: EvmChain, contracts: OwnTableContracts, curve: Curve, size: int
+) -> dict[str, Any]:
+    """A rollup has its own gas price and forks, so the row has only today's gas."""
+    operator_set = OPERATOR_SETS[curve]
+    address = contracts.verifiers[curve]
+    latest = await OwnVerifier.at(chain, address).latest_timestamp(operator_set)
+    table = await chain.operator_table(operator_set, ReferenceTimestamp(latest))
+    code = await contracts.chain.request("eth_getCode", str(address), "latest")
+    receipt = await measure_handover(code, address, table, [_make_member(number) for number in range(size)])
+    return {
+        "transaction": f"handover, {size} operators, {curve}",
+        "gas": receipt.gas_used,
+        **dict.fromkeys(("new slots", "paid back", "after the fork", "ether a month"), ""),
     }

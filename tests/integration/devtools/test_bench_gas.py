@@ -10,6 +10,7 @@ from support.projects.bench_keepers import KEEPER, ON_WEEKLY_TABLES, UNTIL_KEEPE
 from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
 from hourglass.chain.fees.measured_gas import SPONSORED_START
+from hourglass.chain.tables.handing_over import estimate_handover_gas
 from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
@@ -138,6 +139,8 @@ async def test_a_refresh_on_each_curve_stays_within_the_estimate_of_plan(sizes: 
             ecdsa["gas"] < bn254["gas"] < bn254["after the fork"] <= estimate_refresh_gas(size, strategies=1)
         )
         assert bn254["ether a month"] == pytest.approx(9 * bn254["gas"] / 10**9, abs=0.00001)
+        for curve in ("bn254", "ecdsa"):
+            assert 0 < rows[f"handover, {size} operators, {curve}"]["gas"] <= estimate_handover_gas(size)
 
 
 @pytest.mark.processes

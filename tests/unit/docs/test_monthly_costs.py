@@ -50,6 +50,16 @@ def test_the_cost_of_the_tables_follows_from_the_benchmarks_gas() -> None:
         assert ether == pytest.approx([before * 0.5, after * 0.5, after * 100], rel=0.02)
 
 
+@pytest.mark.parametrize("size", SET_SIZES)
+def test_the_cost_of_handovers_follows_from_the_benchmarks_gas(size: int) -> None:
+    benchmarks = (Path(__file__).parents[3] / "docs" / "benchmarks.md").read_text("utf-8")
+    row = rf"(?m)^\| {size} operators \| ([\d.]+) \| ([\d.]+) \|$"
+    ((millions, _),) = re.findall(row, benchmarks)
+    (stated,) = re.findall(row, PAGE)
+    at_one_gwei = MONTH_REFRESHES * float(millions) / 1_000
+    assert list(map(float, stated)) == pytest.approx([at_one_gwei / 100, at_one_gwei], rel=0.02)
+
+
 def test_the_keepers_readme_states_how_many_actions_use_up_a_day() -> None:
     template = Path(__file__).parents[3] / "hourglass" / "templates" / "keeper"
     funding = load_project(template).funding

@@ -180,6 +180,13 @@ SAMPLES: dict[str, Message] = {
         dependency_results=((PhaseIndex(1), b"r"),), wanted=(samples.OPERATORS[0],)
     ),
     "report_request": report_samples.request(),
+    "handover_request": HandoverRequest(
+        report_samples.request().slot,
+        samples.TABLE.operator_set,
+        samples.TIMESTAMP + 1,
+        (),
+        samples.AGGREGATORS[0].address,
+    ),
     "proposal": samples.proposal(samples.AGGREGATORS[0], {0: 7, 1: 8}),
     "short_proposal": ShortProposal.of(samples.proposal(samples.AGGREGATORS[0], {0: 7, 1: 7}), samples.TABLE),
     "tick_certificate": samples.tick_certificate(3, 7),
