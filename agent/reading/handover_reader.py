@@ -7,7 +7,7 @@ from the state machine's own verifier, through the operator's endpoints.
 from dataclasses import dataclass
 
 from agent.rules.checks import Rejection
-from agent.rules.handovers import HandoverSnapshot
+from agent.rules.handovers import HandoverSnapshot, Successor
 from hourglass.certificate.certificates import EcdsaOperatorTable
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Chain
@@ -45,7 +45,8 @@ class HandoverReader:
                 Reason.ENDPOINT_LAGS,
                 f"The head block {verifier.block.number} is older than the finalized block {finalized}.",
             )
-        successor = await verifier.read_table(request.operator_set, request.successor)
+        stored = await verifier.read_table(request.operator_set, request.successor)
+        successor = None if stored is None else Successor(stored.snapshot, stored.block)
         return HandoverSnapshot(signers, address, successor, finalized, verifier.block.timestamp)
 
     async def _read_verifier(self, *, is_ecdsa: bool) -> Address:

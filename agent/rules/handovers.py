@@ -1,15 +1,23 @@
 """The rule for signing a handover, with which a destination chain accepts the AVS's next operator table."""
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from agent.rules.checks import Identity, Rejection, check_membership
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import handover_id
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.tables.stored import StoredTable, has_expired
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 from messages.types import HandoverRequest
+
+
+class Successor(NamedTuple):
+    """The table that a handover leads to."""
+
+    snapshot: bytes
+    block: BlockNumber
+    """The block in which the stake chain's verifier stored it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,8 +27,8 @@ class HandoverSnapshot:
     table: AnyTable
     """The table whose operators sign."""
     verifier: Address
-    successor: StoredTable | None
-    """The table that they hand over to, or None if the verifier has none with the request's timestamp."""
+    successor: Successor | None
+    """None if the verifier has no table with the request's timestamp."""
     finalized: BlockNumber
     head_time: ChainTime
 
@@ -50,7 +58,7 @@ def check_handover(
             Reason.HANDOVER_INVALID,
             f"The table at {request.successor} is not later than that at {signed_under}.",
         )
-    if has_expired(signed_under, snapshot.head_time):
+    if snapshot.head_time > signed_under + snapshot.table.max_staleness_s:
         return Rejection(
             Reason.TABLE_STALE, f"The table at {signed_under} has expired, so it can hand nothing over."
         )

@@ -267,7 +267,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot hand the operator table of set {{ $labels.operator_set }} over to chain {{ $labels.chain }}: {{ $labels.reason }}."
-          description: "The log has the details, and the manual's page of reason codes the remedy. Check this node's balance and RPC endpoint on that chain, and whether operators are signing."
+          description: "The log has the details. Check this node's balance and RPC endpoint on that chain, and whether operators are signing."
 
       - alert: HourglassDestinationVerifierBalanceLow
         expr: >-

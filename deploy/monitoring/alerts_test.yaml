@@ -645,7 +645,7 @@ tests:
           - exp_labels: {severity: warning, instance: "a", chain: "10", operator_set: "0x01/1", reason: "table_false"}
             exp_annotations:
               summary: "a cannot hand the operator table of set 0x01/1 over to chain 10: table_false."
-              description: "The log has the details, and the manual's page of reason codes the remedy. Check this node's balance and RPC endpoint on that chain, and whether operators are signing."
+              description: "The log has the details. Check this node's balance and RPC endpoint on that chain, and whether operators are signing."
       - eval_time: 120m
         alertname: HourglassHandoverLate
         exp_alerts: []

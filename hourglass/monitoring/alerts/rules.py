@@ -372,7 +372,7 @@ RULES = (
         AlertSeverity.WARNING,
         "{{ $labels.instance }} cannot hand the operator table of set {{ $labels.operator_set }} over to chain "
         "{{ $labels.chain }}: {{ $labels.reason }}.",
-        "The log has the details, and the manual's page of reason codes the remedy. Check this node's balance and RPC "
+        "The log has the details. Check this node's balance and RPC "
         "endpoint on that chain, and whether operators are signing.",
         shows_cause=False,
     ),

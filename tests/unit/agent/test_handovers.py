@@ -62,7 +62,7 @@ class Scene:
 
     async def operator_table(self, operator_set, timestamp):
         assert (operator_set, timestamp) == (SET, samples.TIMESTAMP)
-        return samples.TABLE
+        return replace(samples.TABLE, max_staleness_s=OWN_TABLE_LIFETIME_S)
 
     async def call_latest(self, to, data):
         machine = load_contract("WorkflowStateMachine")

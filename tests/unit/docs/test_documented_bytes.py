@@ -33,7 +33,7 @@ TYPEHASH = re.compile(r"^\| `([A-Z_0-9]+)` \| `0x([0-9a-f]{64})` \| `([^`]+)` \|
 
 def test_every_typehash_is_the_hash_of_its_type_and_the_one_that_is_used() -> None:
     rows = TYPEHASH.findall(PAGE)
-    assert len(rows) == 16
+    assert len(rows) == 17
     for name, digest, type_string in rows:
         assert keccak(type_string.encode("ascii")).hex() == digest
         assert getattr(digests, name).hex() == digest
