@@ -39,6 +39,8 @@ class Kind(StrEnum):
     IDLE_RESULT = "idle result"
     """Any other result of a stream with `until`, such as the result that agents of earlier releases sign."""
     REPORT = "report"
+    HANDOVER = "handover"
+    """An operator table that a destination chain accepts as its next."""
     TASK_RESULT = "task result"
 
 
@@ -85,6 +87,8 @@ def rule_of(kind: Kind) -> SigningRule:
             rule = SigningRule(
                 "the source chain has this result, with these start times and definition", Liable.SIGNERS
             )
+        case Kind.HANDOVER:
+            rule = SigningRule("the stake chain has this operator table in a finalized block", Liable.SIGNERS)
         case Kind.KEYED_TICK:
             # Even with a tolerance: an honest operator signs the keys on which a quorum outvotes it.
             rule = SigningRule("the values are the reduction of a quorum's observations", Liable.NOBODY)
@@ -132,7 +136,7 @@ def kind_of_result(phase: PhaseDefinition, result: bytes) -> Kind:
 
 
 def find_excuse(kind: Kind, phase: PhaseDefinition | None, orphaned_block: bytes | None = None) -> str | None:
-    """Return the reason why nobody is liable for a false value of this kind, or None. A report needs no phase.
+    """Return the reason why nobody is liable for a false value of this kind, or None. Only a tolerance needs a phase.
 
     `orphaned_block` is the hash of a block that the signers claim to have read, and that a reorg has removed.
     """

@@ -56,6 +56,7 @@ from hourglass.workflow.identifiers import (
     Round,
     StakeWeight,
     Tick,
+    TxHash,
 )
 from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 from hourglass.workflow.streams.series import stream_format_of
@@ -93,13 +94,15 @@ class Signable:
     attempt: tuple[ObservationSlot, InputsHash] | None = None
     """A result's attempt and inputs, which the attempt's ticks also sign."""
     is_confirmed: bool = False
-    """True for a report that repeats what the source chain has."""
+    """True for a report or a handover that repeats what the source chain has."""
     time: ChainTime | None = None
-    """The time at which a tick claims that its value held."""
+    """The time at which a tick claims that its value held, or the timestamp of a handover's table."""
     definition_hash: bytes = b""
     """The definition hash that a tick signs, if any."""
     feed_values: frozenset[FeedValue] = frozenset()
     """The values that a feed could take from a tick's proofs."""
+    transaction: TxHash | None = None
+    """The transaction in which a destination chain accepted a handover."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +127,8 @@ class SignedValue:
         if not quorum_reached(signed, table.total_weights, threshold):
             return f"its signers have less than the threshold of {threshold / 100:g}% of the stake"
         if claim.is_confirmed:
-            return "the report repeats the source chain's result"
+            original = "operator table" if claim.kind is Kind.HANDOVER else "result"
+            return f"the {claim.kind} repeats the source chain's {original}"
         return find_excuse(claim.kind, claim.phase, self.orphaned_block)
 
     def with_liable_signers(self) -> "SignedValue":
@@ -164,6 +168,10 @@ class Findings:
     failures: list[Exception]
     """The errors of the calls that could not be checked. Each such call may hold another value."""
 
+    def merge(self, other: "Findings") -> "Findings":
+        """Return the outcome of both searches."""
+        return Findings(self.values | other.values, self.failures + other.failures)
+
     def narrow(self, price: int | None, emitted: set[FeedValue]) -> "Findings":
         """Keep the ticks that prove a value with this price among `emitted`. None and an empty set match anything."""
         if price is None and not emitted:
@@ -198,7 +206,7 @@ class CertificateSearch:
         failures: list[Exception] = []
         data = b"".join(calls)
         for claims in await self._candidates(calls):
-            with _recording(failures):
+            with record_failures(failures):
                 async for claim in claims:
                     values = claim.feed_values | claimed.get(claim.message_hash, claim).feed_values
                     claimed[claim.message_hash] = replace(claim, feed_values=values)
@@ -208,7 +216,7 @@ class CertificateSearch:
             )
         for claim in claimed.values():
             for timestamp, certificate in find_certificates(data, claim.message_hash):
-                with _recording(failures):
+                with record_failures(failures):
                     if signed := await self._verify(claim, timestamp, certificate):
                         key = signed.claim.message_hash, signed.table.reference_timestamp
                         signers = {*signed.signers, *by_key.get(key, signed).signers}
@@ -374,7 +382,7 @@ class CertificateSearch:
 
 
 @contextmanager
-def _recording(failures: list[Exception]) -> Iterator[None]:
+def record_failures(failures: list[Exception]) -> Iterator[None]:
     """Record an error and go on. Forgers can put a decoy in the signed bytes, where the arbiter cannot remove it."""
     try:
         yield

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.avs.slashing.enforcing import Accusation
+from hourglass.avs.slashing.handovers import find_false_handovers, find_handovers
 from hourglass.avs.slashing.offences import Kind, rule_of
 from hourglass.avs.slashing.rulings import is_founded
 from hourglass.avs.slashing.signed_values import CertificateSearch, Findings, Signable, SignedValue
@@ -48,9 +49,9 @@ async def signers(
     submission: Annotated[
         str,
         typer.Argument(
-            metavar="TRANSACTION|FILE",
+            metavar="TRANSACTION|FILE|BLOCK",
             help="The hash of the transaction that submitted the value, or a file with its calldata or with a stream "
-            "proof, in hexadecimal.",
+            "proof, in hexadecimal. With --chain, the number of a block selects the false handovers that led to it.",
         ),
     ],
     on_chain: Annotated[
@@ -101,14 +102,15 @@ async def signers(
     ] = False,
     yes: YesOption = False,
 ) -> None:
-    """Verify the certificate of a result, tick or report, and list its signers with the rulings against them.
+    """Verify the certificate of a result, tick, report or handover, and list its signers and the rulings against them.
 
     For an alarm, the signers are those of the tick that it contains. If that tick is not certified, they are the
     alarm's own. For a tick with a `depth`, the command shows the block by whose state to judge the value. For a
     forwarder's value, it shows each call's target and calldata.
 
-    The command cannot know whether the value was false. The arbiter decides that, and then adds --accuse and --safe.
-    The vetoer runs the command without them to check the ruling.
+    The command compares a report or a handover with the source chain, but cannot know whether another value was false.
+    The arbiter decides that, and then adds --accuse and --safe. The vetoer runs the command without them to check the
+    ruling.
 
     Exits with 1 if a pending ruling cites this certificate, but names an operator that did not sign it or a value
     for which nobody can be slashed.
@@ -136,8 +138,9 @@ async def signers(
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
     if accuse:
         to_feed = f" to feed {address}" if address else ""
-        place = f" in transaction {submission} on chain {chain.chain_id}{to_feed}"
-        accusation = Accusation.prepare(slashed, signed, citation + place * bool(try_decode_word(submission)))
+        if transaction := claim.transaction or try_decode_word(submission):
+            citation += f" in transaction 0x{transaction.hex()} on chain {chain.chain_id}{to_feed}"
+        accusation = Accusation.prepare(slashed, signed, citation)
         await accusation.submit(stake_payer(context, slashed), partial(require_consent, yes=yes))
     slashes, now = await slashed.read()
     founded = [slash for slash in slashes if is_founded(slash, signed, slashed.exposure)]
@@ -146,12 +149,7 @@ async def signers(
     fields = {
         "kind": claim.kind.value,
         "vouches that": rule_of(claim.kind).vouches,
-        "execution": "0x" + claim.execution_id.hex(),
-        "phase": claim.phase_index,
-        "value": "0x" + claim.value.hex(),
-        **_decoded_fields(claim, await _find_definition(source, claim), identity),
-        **({} if claim.time is None else {"value time": format_timestamp(claim.time)}),
-        **_block_fields(await find_tick_block(source, claim)),
+        **await _value_fields(source, claim, identity),
         "message hash": "0x" + claim.message_hash.hex(),
         "operator set": str(claim.operator_set),
         "table": format_timestamp(table.reference_timestamp),
@@ -177,6 +175,24 @@ async def signers(
             context.print_rows("Pending rulings that this certificate does not support", unsupported)
     if any(claim.message_hash.hex() in slash.description.lower() for slash in others):
         raise typer.Exit(Exit.FAILED)
+
+
+async def _value_fields(source: EvmChain, claim: Signable, feed: FeedIdentity | None) -> dict[str, Any]:
+    if claim.kind is Kind.HANDOVER:
+        return {
+            **({"transaction": "0x" + claim.transaction.hex()} if claim.transaction else {}),
+            "value": "0x" + claim.value.hex(),
+            "new table": format_timestamp(claim.time or 0),
+            "matches the stake chain": claim.is_confirmed,
+        }
+    return {
+        "execution": "0x" + claim.execution_id.hex(),
+        "phase": claim.phase_index,
+        "value": "0x" + claim.value.hex(),
+        **_decoded_fields(claim, await _find_definition(source, claim), feed),
+        **({} if claim.time is None else {"value time": format_timestamp(claim.time)}),
+        **_block_fields(await find_tick_block(source, claim)),
+    }
 
 
 async def _build_search(
@@ -210,18 +226,47 @@ async def _read_feed(source: EvmChain, chain: EvmChain, feed: Address) -> FeedId
 async def _search_submission(
     search: CertificateSearch, chain: EvmChain, submission: str, feed: Address | None, price: int | None
 ) -> Findings:
-    """Search a file or a transaction. Of a transaction's ticks, keep only those whose values the feed emitted."""
-    if (word := try_decode_word(submission)) is None:
+    """Search a file, a block or a transaction. Of a transaction's ticks, keep those whose values the feed emitted."""
+    word = try_decode_word(submission)
+    if word is None and _is_block_number(submission):
+        return await _search_handovers_until(search.chain, chain, int(submission))
+    if word is None:
         calldata = read_file(Path(submission), _decode_calldata, "hexadecimal calldata", MAX_CALLDATA_DIGITS)
-        return (await search.find(calldata)).narrow(price, set())
+        findings = await search.find(calldata)
+        if feed is None:
+            findings = findings.merge(await find_handovers(search.chain, chain, (), calldata))
+        return findings.narrow(price, set())
     transaction = TxHash(word)
     if (data := await chain.calldata_of(transaction)) is None:
         raise invalid_config_error(f"Chain {chain.chain_id} has no transaction {submission}: check --chain.")
-    logs = await chain.transaction_logs(transaction) if feed else ()
+    logs = await chain.transaction_logs(transaction) if feed or chain is not search.chain else ()
     emitted = {value for log in logs if log.emitter == feed and (value := decode_feed_value(log))}
     # The calldata may hold only an honest decoy, while a contract builds the forged call.
     traced = (call for to, call in await chain.isolated().calls_of(transaction) if feed in (None, to))
-    return (await search.find(*dict.fromkeys((data, *traced)))).narrow(price, emitted)
+    findings = await search.find(*dict.fromkeys((data, *traced)))
+    if feed is None:
+        findings = findings.merge(await find_handovers(search.chain, chain, logs, data))
+    return findings.narrow(price, emitted)
+
+
+def _is_block_number(submission: str) -> bool:
+    return submission.isascii() and submission.isdigit() and not Path(submission).exists()
+
+
+async def _search_handovers_until(source: EvmChain, chain: EvmChain, block: int) -> Findings:
+    if chain.chain_id == source.chain_id:
+        raise invalid_config_error(
+            f"There is no file {block}. To search for false handovers up to that block, pass its --chain."
+        )
+    findings = await find_false_handovers(source, chain, block)
+    if not findings.values and not findings.failures:
+        raise RefusedError(
+            Reason.EVIDENCE_VOID,
+            f"No operator signed a false handover that chain {chain.chain_id} accepted in the 30 days up to block "
+            f"{block}. If that block has a false table, the timelock installed it or its predecessor with a reset, or "
+            "the endpoint lacks logs.",
+        )
+    return findings
 
 
 async def _find_definition(source: EvmChain, claim: Signable) -> PhaseDefinition | None:
@@ -302,10 +347,18 @@ def _select(findings: Findings, submission: str, message_hash: str | None) -> Si
     )
     if found:
         hint = "Select one with --message-hash: " + "; ".join(
-            f"{text} ({signed.claim.kind} of phase {signed.claim.phase_index} of 0x{signed.claim.execution_id.hex()})"
-            for text, signed in by_hash.items()
+            f"{text} ({_describe(signed)})" for text, signed in by_hash.items()
         )
     raise RefusedError(Reason.EVIDENCE_VOID, f"{detail} {hint.removesuffix('.')}.")
+
+
+def _describe(signed: SignedValue) -> str:
+    claim = signed.claim
+    if claim.kind is not Kind.HANDOVER:
+        return f"{claim.kind} of phase {claim.phase_index} of 0x{claim.execution_id.hex()}"
+    verdict = "true" if claim.is_confirmed else "false"
+    date = format_timestamp(signed.table.reference_timestamp)
+    return f"{verdict} handover of {claim.operator_set} from the table of {date}"
 
 
 def _block_fields(found: TickBlock | str | None) -> dict[str, Any]:

@@ -80,6 +80,7 @@ OTHER_KINDS = {
     Kind.UNREGISTERED_TICK: True,
     Kind.IDLE_RESULT: False,
     Kind.REPORT: True,
+    Kind.HANDOVER: True,
     Kind.TASK_RESULT: False,
 }
 
