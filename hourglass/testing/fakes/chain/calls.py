@@ -54,8 +54,8 @@ from hourglass.testing.fakes.chain.fee_rules import (
 )
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.forwarder_rules import perform_paid_update, perform_update
+from hourglass.testing.fakes.chain.handover_rules import perform_verifier_call
 from hourglass.testing.fakes.chain.meter_rules import MeterCall
-from hourglass.testing.fakes.chain.refresh_rules import perform_refresh
 from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 from hourglass.testing.fakes.chain.rules import (
     COVER,
@@ -164,7 +164,7 @@ class CallExecutor(CallState):
             case CallContract(to=to) if to == RENEWALS or to in self.state.renewal_accounts:
                 RenewalCall(self, self._perform_as_sender, to).execute(call)
             case CallContract(to=to, data=data) if to == OWN_VERIFIER:
-                perform_refresh(self, data)
+                perform_verifier_call(self, data)
             case CallContract(to=to, data=data) if to == METER:
                 MeterCall(self).execute(data)
             case CallContract(to=to) if to == AT_COST_VAULT:

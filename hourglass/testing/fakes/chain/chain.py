@@ -40,7 +40,8 @@ from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES, read_result_forwarder
 from hourglass.testing.fakes.chain.fee_rules import installed_vault
 from hourglass.testing.fakes.chain.forwarder_rules import read_forwarder, read_gas_deposits
-from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock
+from hourglass.testing.fakes.chain.handover_rules import read_verifier
+from hourglass.testing.fakes.chain.ledger import ECDSA_VERIFIER, GAS_USED, Ledger, MinedBlock
 from hourglass.testing.fakes.chain.mock_state import MockStateReads
 from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
@@ -353,6 +354,12 @@ class MemoryChain(MockStateReads):
             return read_vault(CallState(self.ledger.home, mined.state, mined.header, to), data)
         if to == self.state_machine and data == self.machine.encode_call("feeVault"):
             return self.machine.encode_result("feeVault", installed_vault(mined.state))
+        if to == OWN_VERIFIER and mined.state.own_verifier.is_deployed:
+            return read_verifier(mined.state.own_verifier, data)
+        if to == self.state_machine and mined.state.own_verifier.is_deployed:
+            for view, verifier in (("verifier", OWN_VERIFIER), ("ecdsaVerifier", ECDSA_VERIFIER)):
+                if data == self.machine.encode_call(view):
+                    return self.machine.encode_result(view, verifier)
         if to in mined.state.models:
             return mined.state.models[to].view(data, block.timestamp)
         if to in mined.state.forwarders:
@@ -426,9 +433,11 @@ class MemoryChain(MockStateReads):
     # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
 
     async def balance(self, account: Address) -> int:
-        """Return the deposit of a schedule or renewal account, or the ledger's default balance for other accounts."""
+        """Return the ether of a schedule, a renewal account or the verifier, or else the ledger's default balance."""
         await self.before("balance")
         state = self._visible_head.state
+        if account == OWN_VERIFIER:
+            return state.own_verifier.balance_wei
         stored = state.schedules.get(account) or state.renewal_accounts.get(account)
         return self.ledger.balance_wei if stored is None else stored.balance_wei
 
@@ -458,7 +467,7 @@ class MemoryChain(MockStateReads):
         """
         await self.before("estimate_gas")
         state = self.visible_state
-        if state.at_cost.escrows or state.forwarders or state.own_verifier.sets:
+        if state.at_cost.escrows or state.forwarders or state.own_verifier.is_deployed:
             executed = self.ledger.dry_run(call, sender, self._visible_head, after_pool)
             return max(executed.gas_used or GAS_USED, executed.min_gas)
         self.ledger.simulate(call, sender, self._visible_head, after_pool)

@@ -63,8 +63,9 @@ THIRD_PARTY = Address(b"\x5e" * 20)
 """The default sender of the transaction in which a mock contract emits an event."""
 
 TWO_THIRDS = BasisPoints(6_667)
-ECDSA_DOMAIN_SEPARATOR = ecdsa_domain_separator(Address(b"\xec" * 20))
-"""The EIP-712 domain separator of the fake ECDSA verifier, whose address is otherwise unused."""
+ECDSA_VERIFIER = Address(b"\xec" * 20)
+"""The fake ECDSA verifier, which is always EigenLayer's."""
+ECDSA_DOMAIN_SEPARATOR = ecdsa_domain_separator(ECDSA_VERIFIER)
 
 
 @dataclass(frozen=True, slots=True)

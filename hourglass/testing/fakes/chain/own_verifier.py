@@ -1,17 +1,23 @@
-"""An in-memory fake of the client of an AVS's own verifier. It shares the state machine's ledger."""
+"""An in-memory fake of the client of an AVS's own verifier. It shares the state machine's ledger.
+
+A destination chain is a second `Ledger` with another chain ID and the same `genesis_time`. Call `deploy_on_destination`
+on it, send `build_reset_call` from its admin, and give an aggregator a `TransactionSender` on its `MemoryChain`.
+"""
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.certificate.operator_table import Operator
+from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.own import BN254_VERIFIER
 from hourglass.chain.tables.refreshing import RefreshCause, RefreshTable, TableRefresher
+from hourglass.chain.tables.stored import HandoverTerms
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.refresh_rules import find_cause
-from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER, StoredSet
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER, StoredSet, VerifierState
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 
 
 @dataclass(slots=True)
@@ -66,6 +72,18 @@ class MemoryVerifier(TableRefresher):
 def build_refresh_call(operator_set: OperatorSetId) -> RefreshTable:
     """Encode the call with which any account refreshes a set's table in the fake verifier."""
     return RefreshTable(OWN_VERIFIER, load_contract(BN254_VERIFIER).encode_call("refresh", operator_set))
+
+
+def build_reset_call(operator_set: OperatorSetId, snapshot: bytes, terms: HandoverTerms) -> CallContract:
+    """Encode the call with which a destination ledger's admin seeds or resets a set's tables."""
+    return CallContract(
+        OWN_VERIFIER, load_contract(BN254_VERIFIER).encode_call("reset", operator_set, snapshot, terms)
+    )
+
+
+def deploy_on_destination(ledger: Ledger, stake_chain: ChainId, balance_wei: int = 0) -> None:
+    """Put a verifier without tables into a destination chain's head block. The ledger's admin owns it."""
+    ledger.change_state(own_verifier=VerifierState(balance_wei=balance_wei, stake_chain=stake_chain))
 
 
 def set_members(ledger: Ledger, operator_set: OperatorSetId, members: Sequence[Operator]) -> None:

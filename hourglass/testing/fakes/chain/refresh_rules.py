@@ -9,18 +9,21 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import ChainLog
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S, REFRESH_INTERVAL_S
-from hourglass.chain.tables.own import BN254_VERIFIER
+from hourglass.chain.tables.own import BN254_VERIFIER, encode_snapshot
 from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.chain.tables.refreshing import RefreshCause
+from hourglass.chain.tables.stored import StoredTable
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER, StoredSet, VerifierState
-from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp, TxHash
+from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER, StoredSet
+from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, ReferenceTimestamp
 
 STAKE_BURST = 8
 STAKE_SPACING_S = 12 * 3_600
 STAKE_CHANGE_DIVISOR = 20
 MAX_GAS_PRICE_WEI = 500 * 10**9
+HEADER_BYTES = 32
+COMMITMENT_BYTES = 96
 
 
 def find_cause(stored: StoredSet, now: int) -> RefreshCause:
@@ -49,30 +52,45 @@ def refresh_set(stored: StoredSet, now: int) -> StoredSet:
     return replace(stored, latest=now, roster=stored.current_roster, counted=counted, rows=rows)
 
 
-def perform_refresh(call: CallState, data: bytes) -> None:
+def perform_refresh(call: CallState, key: OperatorSetId) -> None:
     """Execute a `refresh` call, and reimburse its sender. Raises RevertedError."""
-    contract = load_contract(BN254_VERIFIER)
-    state = call.state
-    _, ((avs, number),) = contract.decode_call(data)
-    key = OperatorSetId(Address(avs), number)
-    verifier = state.own_verifier
-    tables = state.tables
-    stored = refresh_set(verifier.sets.get(key, StoredSet()), call.now)
+    before = call.state.own_verifier.sets.get(key, StoredSet())
+    stored = refresh_set(before, call.now)
+    snapshot = call.now.to_bytes(4).ljust(HEADER_BYTES + COMMITMENT_BYTES, b"\0")
     if stored.rows:
         table = OperatorTable(
             key, ReferenceTimestamp(call.now), OWN_TABLE_LIFETIME_S, stored.rows, call.home.backend
         )
-        tables = {**tables, key: (*tables.get(key, ()), table)}
+        snapshot = encode_snapshot(table)
+        tables = call.state.tables
+        call.state = replace(call.state, tables={**tables, key: (*tables.get(key, ()), table)})
+    latest = StoredTable(snapshot, ReferenceTimestamp(before.latest), call.block.number)
+    save_set(call, key, replace(stored, tables={**stored.tables, call.now: latest}))
     call.gas_used = estimate_refresh_gas(len(stored.members), strategies=1)
+    reimburse(call)
+
+
+def save_set(call: CallState, key: OperatorSetId, stored: StoredSet) -> None:
+    """Replace a set's state in the verifier."""
+    verifier = call.state.own_verifier
+    call.state = replace(call.state, own_verifier=replace(verifier, sets={**verifier.sets, key: stored}))
+
+
+def reimburse(call: CallState) -> None:
+    """Pay the sender for the call's gas, as far as the verifier's balance allows."""
+    verifier = call.state.own_verifier
     cost_wei = call.gas_used * min(call.gas_price_wei, MAX_GAS_PRICE_WEI)
     paid_wei = min(cost_wei, verifier.balance_wei)
-    verifier = VerifierState({**verifier.sets, key: stored}, verifier.balance_wei - paid_wei)
-    call.state = replace(state, tables=tables, own_verifier=verifier)
-    log = contract.encode_log("GasReimbursed", {"caller": call.sender, "cost": cost_wei, "paid": paid_wei})
-    call.events.append(ChainLog(call.block.number, OWN_VERIFIER, *log, TxHash(bytes(WORD_BYTES))))
+    call.state = replace(
+        call.state, own_verifier=replace(verifier, balance_wei=verifier.balance_wei - paid_wei)
+    )
+    call.log(BN254_VERIFIER, OWN_VERIFIER, "GasReimbursed", caller=call.sender, cost=cost_wei, paid=paid_wei)
 
 
 def reimbursed_wei(call: CallState) -> int:
     """Return the ether that the verifier paid to a transaction's sender."""
     logs = (log for log in call.events if isinstance(log, ChainLog) and log.emitter == OWN_VERIFIER)
-    return sum(int.from_bytes(log.data[-WORD_BYTES:]) for log in logs)
+    payments = (
+        log for log in logs if log.topics[0] == load_contract(BN254_VERIFIER).event_topic("GasReimbursed")
+    )
+    return sum(int.from_bytes(log.data[-WORD_BYTES:]) for log in payments)

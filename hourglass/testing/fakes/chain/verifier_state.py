@@ -4,16 +4,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from hourglass.certificate.operator_table import Operator
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.chain.tables.stored import HandoverTerms, StoredTable
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, ChainId, OperatorSetId
 
 OWN_VERIFIER = Address(b"\x7a" * 20)
+NO_TERMS = HandoverTerms(ZERO_ADDRESS, BasisPoints(0), 0)
 
 Roster = tuple[tuple[Address, ...], int]
 
 
 @dataclass(frozen=True, slots=True)
 class StoredSet:
-    """An operator set's members in EigenLayer, and what the verifier remembers of its latest refresh."""
+    """An operator set's members in EigenLayer, and what the verifier has stored for the set."""
 
     members: tuple[Operator, ...] = ()
     """The members that have a key, including those without stake."""
@@ -24,6 +26,9 @@ class StoredSet:
     counted: frozenset[Address] = frozenset()
     """The members that have had a row under `roster`."""
     rows: tuple[Operator, ...] = ()
+    tables: Mapping[int, StoredTable] = field(default_factory=dict)
+    """The tables by timestamp, oldest first. A reset discards them."""
+    terms: HandoverTerms = NO_TERMS
 
     @property
     def staked(self) -> frozenset[Address]:
@@ -42,3 +47,10 @@ class VerifierState:
 
     sets: Mapping[OperatorSetId, StoredSet] = field(default_factory=dict)
     balance_wei: int = 0
+    stake_chain: ChainId | None = None
+    """On a destination chain, the stake chain's ID. None on the stake chain."""
+
+    @property
+    def is_deployed(self) -> bool:
+        """True if this chain has the verifier."""
+        return bool(self.sets) or self.stake_chain is not None
