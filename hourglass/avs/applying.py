@@ -1,7 +1,8 @@
 """Sends the transactions that one account may send, and hands the others to their senders."""
 
 import glob
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
 from pathlib import Path
@@ -39,24 +40,51 @@ class NextBatch:
     """The account, or None if anyone may send them."""
     transactions: tuple[Change, ...]
     ready_at: int = 0
-    """The time until which the timelock holds the operation. If it is set, there is nothing to send."""
+    """The time until which the timelock holds its next operation. If it is set, there is nothing to send."""
+    held: int = 0
+    """The number of changes that the timelock holds until `ready_at`."""
+    contents: Mapping[Change, str] = field(default_factory=dict)
+    """The description of each operation's changes, by the first transaction that advances the operation."""
 
 
 async def next_turn(site: AvsSite, changes: Sequence[Change]) -> NextBatch:
     """Return the next transactions for a chain that has changes. Raises ChainError."""
-    sender = changes[0].sender
-    same_sender = tuple(takewhile(lambda change: change.sender == sender, changes))
+    # A multisig then cancels an operation and schedules its replacement in one batch.
+    cancellations = [change for change in changes if change.is_cancellation]
+    others = [change for change in changes if not change.is_cancellation] or cancellations
+    sender = others[0].sender
+    same_sender = tuple(takewhile(lambda change: change.sender == sender, others))
     if sender != site.timelock:
         return NextBatch(sender, same_sender)
     timelock, (owner, *_) = await Timelock.find(site.chain, site.timelock), await proposers(site)
     assert timelock is not None, "deployments precede the timelock's calls"
-    due = await timelock.next_calls([change.call for change in same_sender])
-    transactions = tuple(
-        Change(site.chain_id, f"{verb} the timelock operation 0x{due.operation.id.hex()}", call, owner)
-        for verb, call in (("schedule", due.schedule), ("execute", due.execute))
-        if call is not None
-    )
-    return NextBatch(owner, transactions, 0 if transactions else due.operation.ready_at)
+    transactions = cancellations
+    contents = {}
+    held: Counter[int] = Counter()
+    for group in _group_operations(same_sender, has_delay=await timelock.delay_s() > 0):
+        due = await timelock.next_calls([change.call for change in group])
+        calls = [
+            Change(site.chain_id, f"{verb} the timelock operation 0x{due.operation.id.hex()}", call, owner)
+            for verb, call in (("schedule", due.schedule), ("execute", due.execute))
+            if call is not None
+        ]
+        if calls:
+            contents[calls[0]] = "; ".join(change.description for change in group)
+        transactions += calls
+        held[due.operation.ready_at] += len(group)
+    if transactions:
+        return NextBatch(owner, tuple(transactions), contents=contents)
+    return NextBatch(owner, (), *min(held.items()))
+
+
+def _group_operations(changes: Sequence[Change], *, has_delay: bool) -> list[list[Change]]:
+    """Split a timelock's calls into operations. A new timelock needs only one, which ends by setting the delay."""
+    if not has_delay:
+        return [list(changes)]
+    groups = [[change] for change in changes if change.is_separate]
+    shared = [change for change in changes if not change.is_separate]
+    # The shared operation comes last, because it may change the owner or the delay.
+    return [*groups, shared] if shared else groups
 
 
 @dataclass(slots=True)
@@ -99,7 +127,7 @@ class Applier:
             while changes := plan.changes_on(site.chain_id):
                 turn = await next_turn(site, changes)
                 if not self._may_send(turn):
-                    await self._hand_over(site, turn, changes)
+                    await self._hand_over(site, turn)
                     break
                 for change in turn.transactions:
                     await self._send(site, change)
@@ -113,9 +141,9 @@ class Applier:
         A call that this account cannot pay for is left waiting, because the AVS's changes do not depend on it. Without
         `may_fund`, so is each top-up. Together, the top-ups send at most `approved_wei`, which the plan has shown.
         """
-        site = self.deployment.source
         sent_before = len(self.sent)
         for change in await plan_upkeep(self.deployment):
+            site = self.deployment.sites[change.chain_id]
             wei = change.call.value_wei
             if wei > approved_wei:
                 problem: str | None = "The plan did not show that amount, so run this command again."
@@ -190,22 +218,21 @@ class Applier:
             return
         self.sent.append(row | {"gas": receipt.gas_used, "transaction": "0x" + receipt.tx_hash.hex()})
 
-    async def _hand_over(self, site: AvsSite, turn: NextBatch, changes: list[Change]) -> None:
+    async def _hand_over(self, site: AvsSite, turn: NextBatch) -> None:
         if turn.ready_at:
-            text = f"The timelock holds {len(changes)} changes until {format_timestamp(turn.ready_at)}."
+            text = f"The timelock holds {turn.held} changes until {format_timestamp(turn.ready_at)}."
             self.waiting.append({"chain": site.chain_id, "for": "timelock", "detail": text})
             return
         sender, chain = turn.sender, site.chain
         assert sender is not None
-        held = "; ".join(c.description for c in changes if c.sender == changes[0].sender == site.timelock)
         calls = [
             SafeCall(
                 change.call.to,
                 0,
                 change.call.data,
                 describe_call(change.call, chain)[0],
-                f"{change.description}: {held}"
-                if held and change is turn.transactions[0]
+                f"{change.description}: {turn.contents[change]}"
+                if change in turn.contents
                 else change.description,
             )
             for change in turn.transactions

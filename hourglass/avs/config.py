@@ -7,7 +7,13 @@ from urllib.parse import urlsplit
 from pydantic import Field, model_validator
 
 from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
-from hourglass.avs.networks import STAKE_CHAIN_OF, EigenLayerAddresses, with_built_in_addresses
+from hourglass.avs.networks import (
+    DESTINATION_STAKE_CHAINS,
+    STAKE_CHAIN_OF,
+    UNSUPPORTED_CHAINS,
+    EigenLayerAddresses,
+    with_built_in_addresses,
+)
 from hourglass.avs.values import AddressList, ApiUrl, BusUrl, Curve, Name, NonZeroAddress
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
@@ -41,6 +47,8 @@ EXECUTION_S = 3_600
 """The time that is kept free for executing a slash after its veto window."""
 LEAST_OWN_TABLE_AGE_S = 5 * DAY_S
 """The lowest limit on the age of an AVS's own tables. A phase of one day can then start while a refresh is late."""
+MAX_RESET_DELAY_S = 6 * DAY_S
+"""The longest timelock delay with destination chains. A reset's table can be 83 hours old when it is scheduled."""
 NATIVE_ETHER = "0xbeaC0eeEeeeeEEeEeEEEEeeEEeEeeeEeeEEBEaC0"
 """The strategy of natively restaked ether."""
 CORE_NAMES = (
@@ -107,11 +115,15 @@ class AvsChain(TransactionsConfig, ConnectionConfig):
     """A chain on which the AVS has contracts."""
 
     owner: NonZeroAddress | None = None
-    """The owner on this chain, if it has another address here. Default: the top-level `owner`."""
+    """The owner on this chain, if it has another address here. With `tables: own`, every chain must be launched with
+    the same owner. Default: the top-level `owner`.
+    """
     guardian: NonZeroAddress | None = None
     """The guardian on this chain. Default: the top-level `guardian`."""
     eigenlayer: EigenLayerAddresses = EigenLayerAddresses()
-    """EigenLayer's addresses. They are built in for Ethereum, Base, Sepolia and Base Sepolia."""
+    """EigenLayer's addresses. They are built in for Ethereum, Base, Sepolia and Base Sepolia. With `tables: own`, a
+    destination chain needs none.
+    """
     contracts: Contracts = Contracts()
     """Existing contracts to adopt instead of deploying new ones."""
 
@@ -140,7 +152,9 @@ class DestinationChain(AvsChain):
     operator_set: int = Field(ge=0, lt=2**32)
     """The operator set whose signatures this chain accepts."""
     threshold: Share = 6_667
-    """The share of the operator set's stake that must sign, such as "66.67%"."""
+    """The share of the operator set's stake that must sign, such as "66.67%". With `tables: own`, a handover needs the
+    same share, but at least two thirds.
+    """
     max_table_age_s: int = Field(default=DEFAULT_TABLE_AGE_S, gt=0, le=MAX_TABLE_AGE_S)
     """Maximum age of an operator table that this chain accepts."""
 
@@ -367,11 +381,11 @@ class AvsConfig(StrictModel):
     stake_chain: AvsChain | None = None
     """The chain of EigenLayer's core contracts, if it is neither `chain` nor one of `chains`."""
     chains: tuple[DestinationChain, ...] = Field(default=(), max_length=16)
-    """Destination chains."""
+    """Destination chains. With `tables: own`, they are OP Stack chains, such as Base and OP Mainnet."""
     tables: Literal["own", "eigenlayer"] = "eigenlayer"
     """The source of the operator tables. With `own`, which `avs init` writes, the AVS has verifiers that anyone can
-    refresh. With `eigenlayer`, every result depends on EigenLayer's off-chain transporter. Destination chains and
-    TaskMailbox tasks need `eigenlayer`. A state machine cannot change its verifiers.
+    refresh. With `eigenlayer`, every result depends on EigenLayer's off-chain transporter. TaskMailbox tasks need
+    `eigenlayer`. A state machine cannot change its verifiers.
     """
     operator_sets: tuple[OperatorSetConfig, ...] = Field(default=(), max_length=8)
     """The operator sets. With none, `apply` changes nothing in EigenLayer."""
@@ -456,10 +470,6 @@ class AvsConfig(StrictModel):
                 )
             return self
         instead = "or set `tables: eigenlayer`, which depends on EigenLayer's transporter"
-        if self.chains:
-            raise ValueError(
-                f"an AVS's own tables do not reach destination chains yet: remove `chains`, {instead}"
-            )
         if (
             self.stake_chain
             or STAKE_CHAIN_OF.get(self.chain.chain_id, self.chain.chain_id) != self.chain.chain_id
@@ -490,7 +500,32 @@ class AvsConfig(StrictModel):
                 "so work would stop before each refresh: remove the setting, or make it at least 5 days"
             )
         _require_addresses(self.chain, *CORE_NAMES)
+        for chain in self.chains:
+            self._check_own_destination(chain)
         return self
+
+    def _check_own_destination(self, chain: DestinationChain) -> None:
+        if reason := UNSUPPORTED_CHAINS.get(chain.chain_id):
+            raise ValueError(
+                f"chain {chain.chain_id} is not supported. {reason}. Remove the chain, or choose an OP Stack chain "
+                "such as Base or OP Mainnet"
+            )
+        if (needed := DESTINATION_STAKE_CHAINS.get(chain.chain_id)) not in (None, self.chain.chain_id):
+            raise ValueError(
+                f"chain {chain.chain_id} gets its operator tables from chain {needed}, but `chain` is "
+                f"{self.chain.chain_id}: do not mix test networks with main networks"
+            )
+        if chain.max_table_age_s < LEAST_OWN_TABLE_AGE_S:
+            raise ValueError(
+                f"the `max_table_age_s` of chain {chain.chain_id} is {chain.max_table_age_s:,} s, but an unchanged "
+                "table can be refreshed only after 80 hours, so deliveries would stop before each handover: remove "
+                "the setting, or make it at least 5 days"
+            )
+        if self.timelock_delay_s > MAX_RESET_DELAY_S:
+            raise ValueError(
+                f"`timelock_delay_s` is {self.timelock_delay_s:,} s, so a table could expire before the timelock "
+                f"installs it on chain {chain.chain_id}: make it at most 6 days, or remove `chains`"
+            )
 
     @model_validator(mode="after")
     def _check_eigenlayer(self) -> Self:

@@ -10,9 +10,39 @@ from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, MAINNET, SEPOLIA
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 
 BASE, BASE_SEPOLIA = 8_453, 84_532
-CHAIN_IDS = {"ethereum": MAINNET, "base": BASE, "sepolia": SEPOLIA, "base-sepolia": BASE_SEPOLIA}
+OP_MAINNET = 10
+OP_SEPOLIA = 11_155_420
+CHAIN_IDS = {
+    "ethereum": MAINNET,
+    "base": BASE,
+    "op-mainnet": OP_MAINNET,
+    "sepolia": SEPOLIA,
+    "base-sepolia": BASE_SEPOLIA,
+    "op-sepolia": OP_SEPOLIA,
+}
 STAKE_CHAIN_OF: dict[int, int] = {MAINNET: MAINNET, BASE: MAINNET, SEPOLIA: SEPOLIA, BASE_SEPOLIA: SEPOLIA}
-"""The chain that holds the stake behind each known chain's operator tables."""
+"""The chain that holds the stake behind the tables of each chain on which EigenLayer has contracts."""
+DESTINATION_STAKE_CHAINS = STAKE_CHAIN_OF | {OP_MAINNET: MAINNET, OP_SEPOLIA: SEPOLIA}
+"""The same for every known chain that an AVS's own tables can reach."""
+_ARBITRUM = (
+    "On Arbitrum, `block.number` is Ethereum's, so a keeper's forwarder would reject every call, and the L1 fee would "
+    "not be reimbursed"
+)
+_POLYGON = (
+    "On Polygon, the minimum tip is far above the 2 gwei that are reimbursed, and the gas allowances and budgets "
+    "assume Ethereum's prices in ether"
+)
+_GNOSIS = "On Gnosis, amounts in ether would be xDAI, and nodes may require a higher tip than is reimbursed"
+UNSUPPORTED_CHAINS = {
+    42_161: _ARBITRUM,
+    42_170: _ARBITRUM,  # Nova
+    421_614: _ARBITRUM,  # Sepolia
+    137: _POLYGON,
+    80_002: _POLYGON,  # Amoy
+    100: _GNOSIS,
+    10_200: _GNOSIS,  # Chiado
+}
+"""The chains that cannot be destinations of an AVS's own tables, with the reasons."""
 TRANSPORTER_WARNING = (
     "The AVS uses EigenLayer's operator tables, so it works only while EigenLayer's off-chain transporter publishes "
     "them. On mainnet, it appears to have stopped on 30 April 2026."

@@ -18,8 +18,8 @@ from hourglass.workflow.identifiers import Address
 LONGEST_INTERVAL_S = max(TABLE_UPDATE_INTERVAL_S.values())
 """The interval that is assumed for a private deployment of EigenLayer."""
 LATE_ROOT_ADVICE = (
-    "The AVS's owner can report the delay to EigenLayer, or set `tables: own`, which needs no transporter but reaches "
-    "no destination chain. For a launched AVS, see the manual's page upgrade#move-an-avs-to-its-own-tables."
+    "The AVS's owner can report the delay to EigenLayer, or set `tables: own`, which needs no transporter. "
+    "For a launched AVS, see the manual's page upgrade#move-an-avs-to-its-own-tables."
 )
 
 

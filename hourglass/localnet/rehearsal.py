@@ -1,4 +1,7 @@
-"""Runs two local chains that have only stand-ins for EigenLayer's contracts, and transports their operator tables."""
+"""Runs two local chains that have only stand-ins for EigenLayer's contracts.
+
+Operator tables are transported only for an AVS that has requested them, which one with `tables: own` never does.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -38,6 +41,9 @@ REFRESH_INTERVAL_S = 7 * 86_400
 SetKey = tuple[Address, int]
 UNLIMITED_HISTORY = ("--max-persisted-states", str(2**32 - 1))
 """The arguments with which anvil deletes no state by itself."""
+OP_STACK = ("--network", "optimism")
+FINALITY_BLOCKS = 64
+"""The distance of anvil's finalized block from its head."""
 RECENT_BLOCKS = 512
 """The number of latest blocks that keep their state. anvil holds up to 500 states in memory, which have no file yet."""
 
@@ -118,6 +124,14 @@ class Rehearsal:
                     announce(f"Transported the table of operator set {number} of {avs}.")
             except ChainError as error:
                 announce(f"A table was not transported, and will be tried again: {error}")
+
+    async def finalize(self) -> None:
+        """Finalize the stake chain's head without advancing its clock, and let the destination chain catch up."""
+        stake, destination = self.chains
+        await stake.request("anvil_mine", FINALITY_BLOCKS, 0)
+        await destination.mine()
+        if await destination.block_timestamp() < (now := await stake.block_timestamp()):
+            await destination.mine_at(now)
 
     async def prune_states(self) -> None:
         """Delete the states of old blocks, except those from which tables are rebuilt. Raises ChainError."""
@@ -233,7 +247,7 @@ async def start_rehearsal(
     """Start chains with this ID and the next, and deploy the stand-ins. Raises ConfigError or ChainError."""
     async with (
         Anvil.start(port, chain_id=chain_id, extra_arguments=UNLIMITED_HISTORY) as stake,
-        Anvil.start(chain_id=chain_id + 1, extra_arguments=UNLIMITED_HISTORY) as destination,
+        Anvil.start(chain_id=chain_id + 1, extra_arguments=(*UNLIMITED_HISTORY, *OP_STACK)) as destination,
     ):
         scripts = [
             await DeploymentScript.for_account(chain, chain.accounts[0]) for chain in (stake, destination)

@@ -107,10 +107,9 @@ class Service:
             key=str(self.reader.folder / "deployer.key"),
             bus=f"tls://127.0.0.1:{await free_port()}",
             bus_folder=str(self.reader.folder / "bus"),
-            has_destination=True,  # for EigenLayer's tables, whose reference block the node prunes
+            has_own_tables=False,  # the node prunes the reference block of EigenLayer's tables
         )
         write_text(self.reader.folder / "avs.yaml", draft.text())
-        self.reader.edit("avs.yaml", {"chains": []})
         await self.run("owner", "avs apply --yes --key owner.key")
 
     async def transport_table(self) -> str:

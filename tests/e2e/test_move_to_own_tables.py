@@ -90,7 +90,8 @@ async def test_a_keeper_acts_again_after_its_avs_has_moved_with_the_same_keys_st
     plan = NetworkPlan(tuple(OperatorPlan(name, 1, ()) for name in OPERATORS), operator_sets=(1,), chains=2)
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
-        parties = Parties(stack, folder, await stack.enter_async_context(start_rehearsal()), plan)
+        rehearsal = await stack.enter_async_context(start_rehearsal())
+        parties = Parties(stack, folder, rehearsal, plan, has_own_tables=False)
         await parties.launch(0)
         with editing(folder / "avs.yaml") as avs:
             del avs["tables"]  # as release 0.9.0 wrote the file

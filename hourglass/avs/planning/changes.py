@@ -20,6 +20,10 @@ class Change:
     sender: Address | None
     """The only account that may make the call, or None for a deployment, which anyone may send."""
     creates: Address | None = None
+    is_separate: bool = False
+    """True if a timelock with a delay makes the call in an operation of its own."""
+    is_cancellation: bool = False
+    """True if the call cancels a timelock operation. It is sent together with the timelock's next calls."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,12 +28,13 @@ from hourglass.avs.deployment import (
     TIMELOCK,
     AvsDeployment,
     AvsSite,
+    ContractCreation,
 )
 from hourglass.avs.history import LogCache
 from hourglass.avs.record import Record
 from hourglass.avs.slashing.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, SlasherTerms
 from hourglass.chain.client import EvmChain
-from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.builds import Build, builds_of
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
 from hourglass.chain.contracts.own_verifiers import VerifierOrigin
 from hourglass.chain.contracts.upgrades import PARTS
@@ -95,7 +96,7 @@ async def find_deployment(
     if config.slashing:
         await place_slashing(deployment, config.slashing)
     for destination in config.chains:
-        _place_on_destination(deployment, destination)
+        await _place_on_destination(deployment, destination)
     return deployment
 
 
@@ -154,11 +155,32 @@ def _place_verifiers(deployment: AvsDeployment) -> None:
     site = deployment.source
     for curve, contract in OWN_VERIFIERS.items():
         if deployment.config.has_own_tables:
-            core = site.eigenlayer("allocation_manager"), site.eigenlayer("key_registrar")
-            origin = VerifierOrigin(deployment.avs, site.timelock, site.chain_id, *core)
-            site.place(f"{curve}_verifier", contract, origin, salt=SALT)
+            site.place(f"{curve}_verifier", contract, _build_origin(deployment, site.timelock), salt=SALT)
         else:
             site.addresses.pop(f"{curve}_verifier", None)
+
+
+def _build_origin(deployment: AvsDeployment, owner: Address) -> VerifierOrigin:
+    site = deployment.source
+    core = site.eigenlayer("allocation_manager"), site.eigenlayer("key_registrar")
+    return VerifierOrigin(deployment.avs, owner, site.chain_id, *core)
+
+
+async def _copy_verifiers(deployment: AvsDeployment, site: AvsSite) -> None:
+    """Place the stake chain's verifiers at the same addresses, which takes the same build and the same owner."""
+    source = deployment.source
+    for curve, contract in OWN_VERIFIERS.items():
+        role = f"{curve}_verifier"
+        if not deployment.config.has_own_tables:
+            site.addresses.pop(role, None)
+            continue
+        address = source.verifier(curve)
+        site.addresses[role] = address
+        owner = await source.read(contract, address, "owner", default=source.timelock)
+        for build in builds_of(contract):
+            code = build.contract.encode_creation_code(_build_origin(deployment, owner))
+            if compute_create2_address(code, SALT) == address:
+                site.creations[role] = ContractCreation(contract, code, SALT, address)
 
 
 async def _place_state_machine(site: AvsSite, avs: Address) -> None:
@@ -197,8 +219,9 @@ async def _place_registrar(deployment: AvsDeployment) -> None:
         site.addresses.setdefault("registrar", current)
 
 
-def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) -> None:
+async def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) -> None:
     site, operator_set = deployment.sites[entry.chain_id], deployment.config.operator_set(entry.operator_set)
+    await _copy_verifiers(deployment, site)
     guard = site.place("guard", "Guard", str(site.timelock), str(site.guardian))
     site.place(
         "deliveries",

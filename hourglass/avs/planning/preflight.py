@@ -33,6 +33,8 @@ async def check_applicable(deployment: AvsDeployment) -> None:
     await _check_links(deployment)
     if deployment.config.has_own_tables:
         await _check_own_verifiers(deployment)
+        for site in deployment.destinations:
+            await _check_verifier_copies(deployment, site)
         await _check_set_sizes(deployment)
     elif deployment.config.operator_sets:
         await _check_table_transport(deployment)
@@ -43,7 +45,7 @@ async def check_applicable(deployment: AvsDeployment) -> None:
 def _needed_from_eigenlayer(deployment: AvsDeployment, site: AvsSite) -> dict[str, str | None]:
     config, addresses = deployment.config, site.config.eigenlayer_addresses
     if config.has_own_tables:
-        return {name: getattr(addresses, name) for name in CORE_NAMES}
+        return {name: getattr(addresses, name) for name in CORE_NAMES if site is deployment.stake}
     names = ["bn254_verifier", "ecdsa_verifier"]
     if site is deployment.source and config.fees:
         names.append("key_registrar")
@@ -137,6 +139,27 @@ async def _check_own_verifiers(deployment: AvsDeployment) -> None:
         )
 
 
+async def _check_verifier_copies(deployment: AvsDeployment, site: AvsSite) -> None:
+    """Refuse a destination chain whose timelock would not own the verifiers, and so could install no table."""
+    source = deployment.source
+    for curve, contract in OWN_VERIFIERS.items():
+        verifier = source.verifier(curve)
+        named = getattr(site.config.contracts, f"{curve}_verifier")
+        if named and Address.parse(named) != verifier:
+            raise invalid_config_error(
+                f"Chain {site.chain_id} names {named} as its {curve}_verifier, but that verifier must be at {verifier} "
+                "on every chain. Remove it from `contracts`."
+            )
+        owner = await source.read(contract, verifier, "owner", default=source.timelock)
+        if owner != site.timelock:
+            raise invalid_config_error(
+                f"With `tables: own`, all chains need one owner, because a verifier has the same address and the same "
+                f"timelock everywhere. That timelock is {owner}, but the owner {site.owner} has the timelock "
+                f"{site.timelock} on chain {site.chain_id}. Give that chain the `owner` with which the AVS is or was "
+                "launched, and no other `contracts.timelock`. You can change the owner once the chain is set up."
+            )
+
+
 async def _check_set_sizes(deployment: AvsDeployment) -> None:
     """Refuse a set that one refresh cannot hold.
 
@@ -205,6 +228,11 @@ async def _check_destination(deployment: AvsDeployment, entry: DestinationChain)
         "max_table_age_s": ("maxTableAge", entry.max_table_age_s),
         "reports": ("reports", deployment.source.addresses["reports"]),
     }
+    if deployment.config.has_own_tables:
+        fixed["verifier"] = (
+            "verifier",
+            site.verifier(deployment.config.operator_set(entry.operator_set).curve),
+        )
     for setting, (function, wanted) in fixed.items():
         actual = await site.chain.view_or_none(load_contract("GuardedRemoteDeliveries"), address, function)
         if actual not in (None, wanted):

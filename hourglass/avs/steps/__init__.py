@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.deployment import AvsDeployment
 from hourglass.avs.planning.changes import AvsStep, Change, Note
-from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, own_tables, ownership
+from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, own_tables, ownership, resets
 
 STEPS: tuple[AvsStep, ...] = (
     contracts.deploy_contracts,
@@ -20,9 +20,11 @@ STEPS: tuple[AvsStep, ...] = (
     eigenlayer.admit_operators,
     eigenlayer.request_tables,
     own_tables.create_first_tables,
+    resets.reset_destinations,
     ownership.configure_timelocks,
     mistakes.flag_minimum_stakes,
     mistakes.flag_missing_accounts,
+    mistakes.flag_untested_chains,
     own_tables.flag_overfull_sets,
     own_tables.flag_foreign_owners,
     eigenlayer.await_tables,

@@ -216,8 +216,10 @@ async def await_tables(deployment: AvsDeployment) -> Findings:
     """Report each operator set whose table has not reached a chain that needs it, or holds too little stake."""
     config = deployment.config
     needed = [(deployment.source, entry) for entry in config.operator_sets]
+    # With its own tables, the step that resets destination chains reports their waits.
+    chains = () if config.has_own_tables else config.chains
     needed += [
-        (deployment.sites[chain.chain_id], config.operator_set(chain.operator_set)) for chain in config.chains
+        (deployment.sites[chain.chain_id], config.operator_set(chain.operator_set)) for chain in chains
     ]
     for site, entry in needed:
         stake = await _stake_in_table(site, deployment.avs, entry)

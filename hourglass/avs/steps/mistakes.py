@@ -1,6 +1,7 @@
 """Steps that flag settings that are valid, but probably not what the owner meant."""
 
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.networks import DESTINATION_STAKE_CHAINS, STAKE_CHAIN_OF
 from hourglass.avs.planning.changes import Findings, Note
 from hourglass.avs.planning.probes import read_share_decimals
 from hourglass.avs.steps.ownership import OWNER_ROLES
@@ -11,6 +12,8 @@ from hourglass.workflow.identifiers import Address
 
 LEAST_TOKENS_EXPONENT, MOST_TOKENS_EXPONENT = -3, 11
 """A plausible minimum stake lies between these powers of ten, in whole tokens. Beyond them, the unit is wrong."""
+GAS_PRICE_ORACLE = Address.parse("0x420000000000000000000000000000000000000F")
+"""A predeploy of every OP Stack chain."""
 
 
 async def flag_minimum_stakes(deployment: AvsDeployment) -> Findings:
@@ -59,6 +62,19 @@ async def flag_missing_accounts(deployment: AvsDeployment) -> Findings:
                     site.chain_id,
                     f"The owner {account} is not a contract here. Use a multisig in production.",
                 )
+
+
+async def flag_untested_chains(deployment: AvsDeployment) -> Findings:
+    """Flag each destination of a public AVS's own tables that is not an OP Stack chain."""
+    if not deployment.config.has_own_tables or deployment.source.chain_id not in STAKE_CHAIN_OF:
+        return
+    for site in deployment.destinations:
+        if site.chain_id not in DESTINATION_STAKE_CHAINS and not await site.chain.has_code(GAS_PRICE_ORACLE):
+            yield Note(
+                site.chain_id,
+                "This is not an OP Stack chain, and no other kind has been tested. If its block numbers or fees "
+                "differ from Ethereum's, keepers may never act there, and aggregators may not be reimbursed.",
+            )
 
 
 async def _is_new_owner(site: AvsSite) -> bool:

@@ -1,15 +1,16 @@
-"""Steps for an AVS's own tables, and their upkeep: due refreshes, and the balance that reimburses refreshes.
+"""Steps for an AVS's own tables, and their upkeep: due refreshes, and the balances that reimburse aggregators.
 
 Upkeep recurs and anyone may send it, so a plan lists it apart from the changes, which never wait for it.
 """
 
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.deployment import KEYS, OWN_VERIFIERS, AvsDeployment
+from hourglass.avs.deployment import KEYS, OWN_VERIFIERS, AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
-from hourglass.avs.planning.set_sizes import read_set_size
+from hourglass.avs.planning.set_sizes import SetSize, read_set_size
 from hourglass.avs.values import CURVE_TYPES, Curve
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.tables.handing_over import estimate_handover_wei
 from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause
 from hourglass.workflow.identifiers import Address
 
@@ -41,7 +42,8 @@ async def plan_upkeep(deployment: AvsDeployment) -> list[Change]:
     if not deployment.config.has_own_tables:
         return []
     refreshes = [await _plan_refresh(deployment, entry) for entry in deployment.config.operator_sets]
-    top_ups = [await _plan_top_up(deployment, curve) for curve in OWN_VERIFIERS]
+    sites = deployment.source, *deployment.destinations
+    top_ups = [await _plan_top_up(deployment, site, curve) for site in sites for curve in OWN_VERIFIERS]
     return [change for change in (*refreshes, *top_ups) if change is not None]
 
 
@@ -59,36 +61,40 @@ async def _plan_refresh(deployment: AvsDeployment, entry: OperatorSetConfig) -> 
     return Change(site.chain_id, description, await verifier.build_refresh_call(key), None)
 
 
-async def _plan_top_up(deployment: AvsDeployment, curve: Curve) -> Change | None:
-    site = deployment.source
-    verifier = deployment.source.verifier(curve)
-    gas = await _estimate_gas(deployment, curve)
-    target_wei = -(-gas * FUNDED_REFRESHES * FUNDED_GAS_PRICE_WEI // ROUNDING_WEI) * ROUNDING_WEI
+async def _plan_top_up(deployment: AvsDeployment, site: AvsSite, curve: Curve) -> Change | None:
+    verifier = site.verifier(curve)
+    sizes = await _list_sizes(deployment, curve)
+    if site is deployment.source:
+        purpose = "refreshes"
+        round_wei = sum(size.refresh_gas for size in sizes) * FUNDED_GAS_PRICE_WEI
+    else:
+        purpose = f"handovers on chain {site.chain_id}"
+        round_wei = sum(estimate_handover_wei(len(size.members), site.chain_id) for size in sizes)
+    target_wei = -(-round_wei * FUNDED_REFRESHES // ROUNDING_WEI) * ROUNDING_WEI
     if (balance_wei := await site.chain.balance(verifier)) >= target_wei // TOP_UP_DIVISOR:
         return None
+    # A verifier has the same owner on every chain.
     if await _read_owner(deployment, curve) != site.timelock:
         return None
     wei = target_wei - balance_wei
     description = (
-        f"send {ETHER.format_amount(wei)} to the {curve} verifier {verifier}, which reimburses refreshes"
+        f"send {ETHER.format_amount(wei)} to the {curve} verifier {verifier}, which reimburses {purpose}"
     )
     return Change(site.chain_id, description, CallContract(verifier, b"", wei), None)
 
 
-async def _estimate_gas(deployment: AvsDeployment, curve: Curve) -> int:
-    """Return the gas of refreshing each of a curve's sets once. A set that the file drops counts while it has rows."""
+async def _list_sizes(deployment: AvsDeployment, curve: Curve) -> list[SetSize]:
+    """Return the size of each of a curve's sets. A set that the file drops counts while it has rows."""
     site = deployment.source
-    gas = 0
     entries = {deployment.operator_set_id(entry): entry for entry in deployment.config.operator_sets}
-    for key, entry in entries.items():
-        if entry.curve == curve:
-            size = await read_set_size(deployment, key)
-            gas += size.after(deployment.config, entry).refresh_gas
     verifier = OwnVerifier.at(site.chain, site.verifier(curve))
-    for key in await verifier.operator_sets() if await site.chain.has_code(verifier.address) else ():
-        if key not in entries and await verifier.count_rows(key):
-            gas += (await read_set_size(deployment, key)).refresh_gas
-    return gas
+    known = await verifier.operator_sets() if await site.chain.has_code(verifier.address) else ()
+    dropped = [key for key in known if key not in entries and await verifier.count_rows(key)]
+    return [await read_set_size(deployment, key) for key in dropped] + [
+        (await read_set_size(deployment, key)).after(deployment.config, entry)
+        for key, entry in entries.items()
+        if entry.curve == curve
+    ]
 
 
 async def _read_curve(deployment: AvsDeployment, entry: OperatorSetConfig) -> int:

@@ -120,9 +120,10 @@ async def apply(
     written to a file for the Safe's Transaction Builder. A launch needs one run. For a later change, run the command
     again after the timelock's delay. After an interruption, it sends only what is missing.
 
-    With `tables: own`, any account also refreshes the operator tables that are due, and tops up the balance from which
-    the verifier reimburses aggregators. A --key that can send none of the changes, because they need another ordinary
-    account's key, only refreshes.
+    With `tables: own`, any account also refreshes the operator tables that are due, and tops up the balances from which
+    the verifiers reimburse aggregators. A --key that can send none of the changes, because they need another ordinary
+    account's key, only refreshes. A destination chain gets its first table through the timelock, so run the command
+    again once operators have joined, and after the delay. It resets that chain in the same way if handovers fail.
 
     Exits with 2 if --key can send nothing because the next transactions need another account's key.
     """

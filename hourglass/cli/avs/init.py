@@ -56,17 +56,17 @@ bus:
   {bus_folder} # `apply` creates the bus's certificate authority here; for someone else's bus, set ca_file instead
 """
 OWN_TABLES = "tables: own # the AVS keeps its operator tables, and needs no off-chain service of EigenLayer's"
-TRANSPORTED_TABLES = (
-    "tables: eigenlayer # destination chains need EigenLayer's tables, and so its transporter"
-)
+TRANSPORTED_TABLES = "tables: eigenlayer # every result depends on EigenLayer's off-chain transporter"
 STALENESS = (
     "max_staleness_s: 12d13h # a stream of 102 hours can then start on a weekly table that is a day late"
 )
 DESTINATIONS = """\
-chains: # destination chains
+chains: # destination chains: {names}
   - operator_set: 1
-    max_table_age_s: 12d13h # as max_staleness_s, so that deliveries last as long as the tables
-{destination}"""
+{table_age}{destination}"""
+TABLE_AGE = (
+    "    max_table_age_s: 12d13h # as max_staleness_s, so that deliveries last as long as the tables\n"
+)
 SLASHING = """\
 slashing: # double-signing is slashed; a change replaces the slasher, which takes 17.5 days on Ethereum
   vetoer: "{guardian}" # can veto a slash
@@ -106,7 +106,10 @@ class Draft:
     min_stake: str = "100 ether"
     fees: Mapping[str, object] = field(default_factory=DEFAULT_FEES.copy)
     has_destination: bool = False
-    """Deliver to the destination chain, which needs EigenLayer's tables. False writes it as a comment."""
+    """Deliver to the destination chain. False writes it as a comment."""
+    destination_names: Sequence[str] = ()
+    """The known chains that could be destinations."""
+    has_own_tables: bool = True
     has_slashing: bool = True
     """False writes the slashing terms as comments."""
 
@@ -121,7 +124,14 @@ class Draft:
                 return section
             return f"# Uncomment to {purpose}:\n{textwrap.indent(section, '# ')}"
 
-        destinations = DESTINATIONS.format(destination=block(self.destination, "    "))
+        names = [f"{name} ({CHAIN_IDS[name]})" for name in self.destination_names]
+        destinations = DESTINATIONS.format(
+            names=", ".join([*names, "any OP Stack chain"])
+            if self.has_own_tables
+            else "those of the transporter",
+            table_age="" if self.has_own_tables else TABLE_AGE,
+            destination=block(self.destination, "    "),
+        )
         slashing = SLASHING.format(
             guardian=self.guardian,
             arbiter=f'arbiter: "{self.arbiter}"' if self.arbiter else '# arbiter: "0x..."',
@@ -129,15 +139,11 @@ class Draft:
         )
         return TEMPLATE.format(
             source=block(self.source, "  "),
-            tables=TRANSPORTED_TABLES if self.has_destination else OWN_TABLES,
-            destinations=optional(
-                destinations,
-                self.has_destination,
-                "deliver results to a second chain, with `tables: eigenlayer`",
-            ),
-            staleness=f"    {STALENESS}\n"
-            if self.has_destination
-            else f"    # With `tables: eigenlayer`, uncomment:\n    # {STALENESS}\n",
+            tables=OWN_TABLES if self.has_own_tables else TRANSPORTED_TABLES,
+            destinations=optional(destinations, self.has_destination, "deliver results to a second chain"),
+            staleness=f"    # With `tables: eigenlayer`, uncomment:\n    # {STALENESS}\n"
+            if self.has_own_tables
+            else f"    {STALENESS}\n",
             min_stake=self.min_stake,
             strategy=self.strategy,
             owner=self.owner,
@@ -167,11 +173,13 @@ PRESETS = {
         _example_endpoint("ethereum"),
         _example_endpoint("base"),
         strategy="0x93c4b944D05dfe6df7645A86cd2206016c51564D",  # stETH
+        destination_names=("base", "op-mainnet"),
     ),
     Networks.testnet: Draft(
         _example_endpoint("sepolia"),
         _example_endpoint("base-sepolia"),
         strategy="0x424246eF71b01ee33aA33aC590fd9a0855F5eFbc",  # WETH, which anyone with test ether can get
+        destination_names=("base-sepolia", "op-sepolia"),
         delay="1m",
         min_stake="0.01 ether",
         fees=TESTNET_FEES,
@@ -186,8 +194,8 @@ def init(
         Networks,
         typer.Option(
             help="`testnet` for Sepolia, with little stake, low fees, a short timelock and slashing as a comment. "
-            "`mainnet` for Ethereum. Base Sepolia or Base is written as a comment, because a destination chain "
-            "depends on EigenLayer's transporter."
+            "`mainnet` for Ethereum. Base Sepolia or Base is written as a comment, with the ID of OP Sepolia or "
+            "OP Mainnet."
         ),
     ] = Networks.testnet,
     owner: Annotated[str, typer.Option(help="The owner's address.", show_default=False)] = PLACEHOLDER,

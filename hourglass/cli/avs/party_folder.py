@@ -115,6 +115,10 @@ class OperatorFolder:
             values["chain"]["rpc_url"] = given.rpc_url
         if given.stake_rpc_url:
             values["chain"].setdefault("eigenlayer", {})["rpc_url"] = given.stake_rpc_url
+        invited = self.invitation.chain
+        # An AVS gets this contract with its first destination chain, and no handover is signed without it.
+        if invited.contracts.reports and invited.contracts.bn254_verifier:
+            values["chain"].setdefault("reports", invited.contracts.reports)
         added = [entry for entry in sets if entry.id not in joined]
         if added and joined and values.get("signer"):
             error = unusable_key_error(
@@ -124,7 +128,6 @@ class OperatorFolder:
             raise error
         values["operator_sets"] += [self._set_entry(entry) for entry in added]
         config = check_settings(RawSettings(values, None), AgentConfig)
-        invited = self.invitation.chain
         is_same_machine = (config.chain.chain_id, config.chain.state_machine) == (
             invited.chain_id,
             invited.contracts.state_machine,

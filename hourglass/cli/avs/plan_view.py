@@ -53,8 +53,9 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[AvsPlan, d
         permanent = [{"setting": setting, "value": value} for setting, value in choices.items()]
         row = {"chain": site.chain_id, "contracts": contracts, "permanent": permanent}
         chains.append(row | await _cost_fields(site, changes))
-        if changes and (ready_at := (await next_turn(site, changes)).ready_at):
-            text = f"These changes are scheduled, and can be executed from {format_timestamp(ready_at)}."
+        if changes and (turn := await next_turn(site, changes)).ready_at:
+            first = "" if turn.held == len(changes) else f"the first {turn.held} "
+            text = f"These changes are scheduled, and {first}can be executed from {format_timestamp(turn.ready_at)}."
             notes["waiting"].insert(0, {"chain": site.chain_id, "for": "timelock", "detail": text})
     upkeep = [
         {"chain": change.chain_id, "change": change.description, "wei": change.call.value_wei}
@@ -74,8 +75,7 @@ async def _warn_of_transporter(deployment: AvsDeployment) -> str | None:
         or await site.chain.has_code(site.addresses["state_machine"])
     ):
         return None
-    remedy = "Only these tables reach destination chains. Without `chains`, set" if config.chains else "Set"
-    return f"{TRANSPORTER_WARNING} {remedy} `tables: own` to need no such service."
+    return f"{TRANSPORTER_WARNING} Set `tables: own` to need no such service."
 
 
 async def _cost_fields(site: AvsSite, changes: list[Change]) -> dict[str, Any]:

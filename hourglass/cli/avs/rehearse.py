@@ -9,14 +9,14 @@ import typer
 from hourglass.cli.avs.init import Draft
 from hourglass.cli.common.arguments import duration_option
 from hourglass.cli.common.local_shutdown import run_local_network
-from hourglass.cli.common.screen import out, print_note, print_warning
+from hourglass.cli.common.screen import out, print_note
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.localnet.rehearsal import Rehearsal
 
 ACCOUNTS = ("deployer", "owner", "guardian", "aggregator", *(f"operator-{number}" for number in range(1, 6)))
-"""The names of anvil's accounts, after the first, which transports the tables."""
+"""The names of anvil's accounts, after the first, which deploys the mocks."""
 OWNERS_ACCOUNTS = ("deployer", "owner")
 FOLDERS = {"aggregator": "aggregator-1"}
 """The folders that are not named like their accounts."""
@@ -39,8 +39,7 @@ def rehearse(
         typer.Option(
             min=1,
             max=2,
-            help="The number of chains in the AVS file. With 1, the AVS keeps its own operator tables, as after "
-            "`avs init`. A destination chain needs EigenLayer's tables, which the rehearsal then transports.",
+            help="The number of chains in the AVS file. The second is a destination chain with the OP Stack's rules.",
         ),
     ] = 2,
 ) -> None:
@@ -48,7 +47,8 @@ def rehearse(
 
     Writes the owner's AVS file and keys, and a folder with a funded key for each other party: an author, a guardian, an
     arbiter, a payer, two aggregators and five operators. The chains, the bus and the aggregators get free ports.
-    Each operator has 100 ether of stake. EigenLayer's tables come weekly, and after a join, an exit or a slash.
+    Each operator has 100 ether of stake. The AVS keeps its own operator tables. If you set `tables: eigenlayer` before
+    the launch, the rehearsal transports them weekly, and after a join, an exit or a slash.
     The source chain has Ethereum's block time and confirmations. The destination chain mines a block every 2 s.
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
@@ -57,7 +57,6 @@ def rehearse(
 
 
 async def _run(folder: Path, block_s: float, *, has_destination: bool) -> None:
-    from hourglass.avs.networks import TRANSPORTER_WARNING
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.localnet.bls_installation import install_missing_bls_library
     from hourglass.localnet.full_node import serve_full_node
@@ -71,8 +70,6 @@ async def _run(folder: Path, block_s: float, *, has_destination: bool) -> None:
         serve_full_node(rehearsal.chains[0].rpc, str(rehearsal.addresses.cross_chain_registry)) as full_node,
     ):
         await write_rehearsal_files(folder, rehearsal, has_destination=has_destination)
-        if has_destination:
-            print_warning(f"{TRANSPORTER_WARNING} Pass `--chains 1` for an AVS that keeps its own tables.")
         for chain in rehearsal.chains:
             out.print(f"  chain {chain.chain_id}  {chain.rpc_url}")
         out.print(f"  full node    {full_node}  (the first chain, without old state)", soft_wrap=True)
@@ -84,7 +81,9 @@ async def _run(folder: Path, block_s: float, *, has_destination: bool) -> None:
         await rehearsal.keep_running(print_note, block_s)
 
 
-async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal", *, has_destination: bool) -> Draft:
+async def write_rehearsal_files(
+    folder: Path, rehearsal: "Rehearsal", *, has_destination: bool, has_own_tables: bool = True
+) -> Draft:
     """Write each party's key, and the AVS file, to an absolute folder. Return the file's values. Raises ConfigError."""
     from hourglass.avs.file_writing import write_text
     from hourglass.localnet.nats_server import free_port
@@ -119,6 +118,7 @@ async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal", *, has_des
         bus=f"tls://127.0.0.1:{await free_port()}",
         bus_folder=str(folder / "bus"),
         has_destination=has_destination,
+        has_own_tables=has_own_tables,
     )
     write_text(folder / "avs.yaml", draft.text())
     return draft

@@ -13,14 +13,13 @@ from typing import Any
 import typer
 import yaml
 
-from hourglass.avs.networks import TRANSPORTER_WARNING
 from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey
 from hourglass.cli.avs.rehearse import write_rehearsal_files
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NETWORK_ENV_VAR
 from hourglass.cli.common.output import UNLIMITED_WIDTH
 from hourglass.cli.common.screen import err, out
-from hourglass.cli.local.dev_output import print_with_time, warn
+from hourglass.cli.local.dev_output import print_with_time
 from hourglass.common.keccak import keccak
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.development_chain import follow_clock
@@ -35,6 +34,9 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 MAX_STRATEGIES = 32
 FAST_POLL_S = 0.25
 """The nodes' poll interval on fast blocks. With the default, finding a new schedule would take many blocks."""
+APPLY = "avs apply --yes --key owner.key"
+SEEDING_DELAY_S = 1
+"""The timelock's delay with a destination chain, whose first table waits for it."""
 AUTHOR = "hourglass-author"
 """The author's folder. Commands trust a link to a network file only in a private folder with this prefix."""
 
@@ -48,6 +50,8 @@ class Parties:
     rehearsal: Rehearsal
     plan: NetworkPlan
     nodes: list[NodeProcess] = field(default_factory=list)
+    has_own_tables: bool = True
+    """False launches an AVS with EigenLayer's tables, which the rehearsal transports."""
 
     @property
     def network_file(self) -> Path:
@@ -80,9 +84,7 @@ class Parties:
         print_with_time(
             "The owner launches an AVS with the default fees, on mocks of EigenLayer's contracts."
         )
-        await self.run("owner", "avs apply --yes --key owner.key")
-        if plan.chains > 1:
-            warn(f"{TRANSPORTER_WARNING} A destination chain needs these tables. Here they come at once.")
+        await self.run("owner", APPLY)
         print_with_time("Each party joins with its own key.")
         (self.folder / "author").rename(self.folder / AUTHOR).chmod(0o700)
         for operator in plan.operators:
@@ -101,11 +103,7 @@ class Parties:
                 for name, rest in options.items()
             ]
         await source.mine()
-        if plan.chains > 1:
-            await self.rehearsal.transport_tables()
-        else:
-            print_with_time("The owner refreshes the operator table, because no aggregator runs yet.")
-            await self.run("owner", "avs apply --yes --key owner.key")
+        await (self._create_tables() if self.has_own_tables else self.rehearsal.transport_tables())
         requests = (
             each.get("bus request")
             or f"--public-key agent-{each['operator'][2:].lower()}={each['bus public key']}"
@@ -115,6 +113,20 @@ class Parties:
         bus = await self.stack.enter_async_context(NatsServer.start(self.folder / "bus", port, secured=True))
         await self.run("owner", "bus buckets bus")
         return bus
+
+    async def _create_tables(self) -> None:
+        print_with_time("The owner refreshes the operator table, because no aggregator runs yet.")
+        await self.run("owner", APPLY)
+        if self.plan.chains == 1:
+            return
+        print_with_time(
+            "The owner installs that table on the second chain. Here, finality and the timelock take seconds."
+        )
+        await self.rehearsal.finalize()
+        await self.run("owner", APPLY)
+        await asyncio.sleep(SEEDING_DELAY_S)
+        await self.rehearsal.chains[1].mine()
+        await self.run("owner", APPLY)
 
     async def start_nodes(self) -> list[Anvil]:
         """Start the nodes, and return all chains. Raises ConfigError."""
@@ -164,7 +176,9 @@ class Parties:
                 f"{MAX_STRATEGIES * total // 10**18:,}. Raise --operators, or lower the stake for the rehearsal."
             )
         strategies = [STRATEGY, *(Address(keccak(bytes([n]))[-ADDRESS_BYTES:]) for n in range(1, count))]
-        await write_rehearsal_files(self.folder, self.rehearsal, has_destination=plan.chains > 1)
+        await write_rehearsal_files(
+            self.folder, self.rehearsal, has_destination=plan.chains > 1, has_own_tables=self.has_own_tables
+        )
         avs = yaml.safe_load(file.read_text("utf-8"))
         terms = avs["operator_sets"][0] | {"strategies": list(map(str, strategies))}
         avs["operator_sets"] = [
@@ -173,6 +187,8 @@ class Parties:
         ]
         for destination in avs.get("chains", ()):
             destination["operator_set"] = plan.operator_sets[0]
+        if plan.chains > 1 and self.has_own_tables:
+            avs["timelock_delay_s"] = SEEDING_DELAY_S
         del avs["aggregators"][plan.aggregators :]
         avs["aggregator_urls"] = {each: avs["aggregator_urls"][each] for each in avs["aggregators"]}
         avs["bus"]["url"] = f"tls://127.0.0.1:{bus_port}"

@@ -29,6 +29,6 @@ async def require_verifier(chain: EvmChain, verifier: Address) -> None:
     """Raise ConfigError(INVALID_CONFIG) if no verifier contract is deployed at this address."""
     if not await chain.has_code(verifier):
         raise invalid_config_error(
-            f"Chain {chain.chain_id} has no verifier at {verifier}. An AVS's own tables exist only on its stake "
-            "chain, and EigenLayer's only on the chains to which it transports them."
+            f"Chain {chain.chain_id} has no verifier at {verifier}. An AVS's own tables exist only on the chains "
+            "of its AVS file, and EigenLayer's only on the chains to which it transports them."
         )

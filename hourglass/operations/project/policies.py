@@ -25,7 +25,7 @@ References = Mapping[str, Address | int | bytes]
 """The values of `$name` references, by name without the dollar sign."""
 
 MACHINE_VIEWS = {"avs": "avs", "verifier": "verifier", "ecdsa_verifier": "ecdsaVerifier"}
-"""The state machine's view for each reference. EigenLayer's verifiers have the same address on every chain."""
+"""The state machine's view for each reference. A verifier has the same address on every chain."""
 LOCAL_DELAY_S = 1
 """The shortest delay. With none, the policy would be pinned."""
 

@@ -52,6 +52,7 @@ func main() {
 	blockTime := flag.Float64("block-time", 0, "")
 	flag.Bool("mixed-mining", false, "always so: blocks come with transactions, too")
 	flag.String("cache-path", "", "ignored: no state is written to disk")
+	flag.String("network", "", "ignored: a rehearsal's second chain gets the fork's rules too")
 	flag.Uint64("max-persisted-states", 0, "ignored: no state is written to disk")
 	timestamp := flag.Int64("timestamp", 0, "")
 	flag.Parse()

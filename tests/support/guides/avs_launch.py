@@ -130,7 +130,9 @@ async def start_launch(
 async def write_launch_files(
     folder: Path, rehearsal: Rehearsal, has_all_parties: bool, has_own_tables: bool = False
 ) -> Launch:
-    draft = await write_rehearsal_files(folder, rehearsal, has_destination=not has_own_tables)
+    draft = await write_rehearsal_files(
+        folder, rehearsal, has_destination=not has_own_tables, has_own_tables=has_own_tables
+    )
     file = folder / "avs.yaml"
     if not has_all_parties:
         first = draft.aggregators[:1]

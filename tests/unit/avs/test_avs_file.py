@@ -21,6 +21,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS
 A = "0x" + "11" * 20
 SET = {"id": 1, "strategies": [A], "min_stake": "1.5 ether"}
 ETHEREUM, ON_BASE = ({"chain_id": number, "rpc_url": "https://example.org"} for number in (1, BASE))
+DESTINATION = ON_BASE | {"operator_set": 1}
 GOOD = {"name": "a", "owner": A, "guardian": A, "aggregators": [A], "chain": ETHEREUM, "operator_sets": [SET]}
 
 
@@ -83,8 +84,8 @@ def test_a_new_file_gains_base_and_slashing_when_its_sections_are_uncommented(
 ) -> None:
     file = write_new_file(tmp_path, "--networks", networks)
     file.write_text(re.sub(r"(?m)^# (chains:|slashing:|  )", r"\1", file.read_text()))
-    with pytest.raises(ConfigError, match="set `tables: eigenlayer`"):
-        load_avs(file)
+    own, _ = load_avs(file)
+    assert (own.has_own_tables, [chain.chain_id for chain in own.all_chains]) == (True, chain_ids)
     text = file.read_text().replace("tables: own", "tables: eigenlayer")
     file.write_text(text.replace("# max_staleness_s", "max_staleness_s"))
     config, _ = load_avs(file)
@@ -160,7 +161,22 @@ def test_mistakes_are_explained(tmp_path: Path, settings: dict[str, Any], messag
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        ({"chains": [ON_BASE | {"operator_set": 1}]}, "do not reach destination chains"),
+        *(
+            ({"chains": [DESTINATION | {"chain_id": chain_id}]}, message)
+            for message, chain_ids in {
+                "do not mix": (84_532, 11_155_420, SEPOLIA),
+                "On Arbitrum, `block.number`": (42_161, 42_170, 421_614),
+                "On Polygon, the minimum tip": (137, 80_002),
+                "On Gnosis, amounts": (100, 10_200),
+            }.items()
+            for chain_id in chain_ids
+        ),
+        (
+            {"chain": ETHEREUM | {"chain_id": SEPOLIA}, "chains": [DESTINATION | {"chain_id": 10}]},
+            "do not mix",
+        ),
+        ({"chains": [DESTINATION], "timelock_delay_s": "6d1s"}, "at most 6 days"),
+        ({"chains": [DESTINATION | {"max_table_age_s": "4d"}]}, "stop before each handover"),
         ({"chain": ON_BASE}, "make `chain` Ethereum or Sepolia"),
         ({"chain": ON_BASE, "stake_chain": ETHEREUM}, "remove `stake_chain`"),
         ({"open_registration": True}, "more members than one refresh can hold"),
@@ -184,6 +200,18 @@ def test_what_own_tables_cannot_do_is_rejected(
 ) -> None:
     with pytest.raises(ConfigError, match=message):
         load(tmp_path, **{"tables": "own"} | settings)
+
+
+@pytest.mark.parametrize(
+    ("source", "chain_ids"), [(1, [8_453, 10, 130]), (SEPOLIA, [84_532, 11_155_420, 1_301])]
+)
+def test_own_tables_reach_any_op_stack_chain_with_only_its_id_and_an_endpoint(
+    tmp_path: Path, source: int, chain_ids: list[int]
+) -> None:
+    chains = [DESTINATION | {"chain_id": chain_id} for chain_id in chain_ids]
+    chain = ETHEREUM | {"chain_id": source}
+    config = load(tmp_path, tables="own", chain=chain, chains=chains, timelock_delay_s="6d")
+    assert [entry.chain_id for entry in config.chains] == chain_ids
 
 
 def test_a_file_without_the_setting_keeps_eigenlayers_tables(tmp_path: Path) -> None:

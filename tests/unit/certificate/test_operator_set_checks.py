@@ -337,7 +337,7 @@ def test_a_template_can_start_for_two_days_after_the_alert_about_a_missed_refres
 def test_a_template_can_start_at_any_time_on_a_new_avs_if_tables_are_late(template: str) -> None:
     # Shorter executions of these three would exceed their goals in `bench gas`.
     late_days = 1 if template in ("keeper", "security-monitor", "yield") else 2
-    (entry,) = yaml.safe_load(replace(PRESETS[Networks.mainnet], has_destination=True).text())[
+    (entry,) = yaml.safe_load(replace(PRESETS[Networks.mainnet], has_own_tables=False).text())[
         "operator_sets"
     ]
     lasts_s = OperatorSetConfig(**entry).max_staleness_s

@@ -1,0 +1,221 @@
+"""Decides whether a destination chain needs a reset of an operator set's tables, and which table a reset may install.
+
+A reset waits in the timelock with a fixed table. It helps only if that table is still valid when the reset is executed,
+and if the chain can then catch up with the stake chain by handovers.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+
+from hourglass.avs.config import DestinationChain, OperatorSetConfig
+from hourglass.avs.deployment import KEYS, MANAGER, TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.planning.forgers import compare_even_if_expired, decode_weights, find_forgers
+from hourglass.avs.values import format_shares
+from hourglass.chain.block_time import require_block
+from hourglass.chain.quorum_limits import DAY_S, OWN_TABLE_LIFETIME_S
+from hourglass.chain.tables.comparison import Comparison
+from hourglass.chain.tables.stored import HandoverTerms, StoredTable, VerifierAtBlock, has_expired
+from hourglass.common.timestamps import format_timestamp
+from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId, format_addresses
+from hourglass.workflow.reducers.basic import ALL_BPS
+
+LOWEST_THRESHOLD = 6_666
+"""Two thirds, rounded down so that two of three equal operators reach it. Mirrors `AvsVerifier.sol`."""
+GRACE_S = 2 * 3_600
+"""The time that a handover may take before it counts as late, as for the alert `HourglassHandoverLate`."""
+NOTICE_S = DAY_S
+"""How long before the last useful moment a late handover causes a proposal, so that a multisig has time to sign."""
+CATCH_UP_S = 3_600
+"""The validity that a table must have left when it is installed, for the handover to its successor."""
+SIGNING_S = 5 * 3_600
+"""The further validity that a new proposal needs, because neither of its two transactions is sent at once."""
+
+
+class Cause(Enum):
+    """The reason for a reset. Each value continues a sentence about the chain."""
+
+    UNSEEDED = "has no table yet"
+    FALSE_TABLE = "has a false table"
+    EXPIRED = "has only expired tables"
+    OTHER_TERMS = "has other terms for handovers than the file"
+    SIGNERS_LEFT = "lacks a handover, and too many of its signers have left"
+    LATE = "lacks a handover, and its table expires soon"
+
+
+@dataclass(frozen=True, slots=True)
+class StakeTables:
+    """An operator set on the stake chain."""
+
+    tables: Sequence[StoredTable]
+    """The unexpired tables, oldest first."""
+    finalized_block: int
+    members: Mapping[Address, Address]
+    """The current members, by the ID that their rows have."""
+    forgers: frozenset[Address]
+    """The row IDs that signed a false handover. A handover names no chain, so those of every destination count."""
+
+    @property
+    def finalized(self) -> list[StoredTable]:
+        """The tables that no reorg can remove."""
+        return [table for table in self.tables if table.block <= self.finalized_block]
+
+    def can_hand_over(self, table: StoredTable, threshold: int) -> bool:
+        """Return True if the members that have forged nothing are a quorum of the table.
+
+        A table under which a false handover was signed fails this test, because its signers had two thirds.
+        """
+        weights = decode_weights(table)
+        reliable = sum(weights[row] for row in (weights.keys() & self.members.keys()) - self.forgers)
+        return reliable * ALL_BPS >= table.total_weight * threshold
+
+
+@dataclass(frozen=True, slots=True)
+class DestinationTables:
+    """An operator set on a destination chain."""
+
+    site: AvsSite
+    entry: OperatorSetConfig
+    stake: StakeTables
+    terms: HandoverTerms
+    """The terms that the file asks for."""
+    now: int
+    delay_s: int
+    """The timelock's current delay."""
+    comparison: Comparison
+    latest: StoredTable | None = None
+    stored_at: int = 0
+    """The time at which the chain got `latest`."""
+    has_terms: bool = False
+
+    @property
+    def due_since(self) -> int | None:
+        """The time since which a handover has been due, or None. A reset or a handover restarts it."""
+        later = self._accepted_tables(self.latest.timestamp + 1) if self.latest else ()
+        return max(later[0].timestamp, self.stored_at) if later else None
+
+    @property
+    def reset_from(self) -> int | None:
+        """The time from which a handover that is still due causes a reset, or None if none is due."""
+        if self.latest is None or self.due_since is None:
+            return None
+        late_at = self.due_since + GRACE_S
+        # Operators that have left usually sign once more, so they too get the grace period.
+        if self.have_signers_left:
+            return late_at
+        return max(late_at, self.latest.timestamp + OWN_TABLE_LIFETIME_S - self.delay_s - NOTICE_S)
+
+    @property
+    def have_signers_left(self) -> bool:
+        """True if the next handover needs operators that are no longer members."""
+        return self.latest is not None and not self.stake.can_hand_over(self.latest, self.terms.threshold)
+
+    @property
+    def cause(self) -> Cause | None:
+        """The reason for which the chain needs a reset now, or None."""
+        if self.latest is None:
+            return Cause.UNSEEDED
+        if self.comparison.false_table is not None:
+            return Cause.FALSE_TABLE
+        if has_expired(self.latest.timestamp, self.now):
+            return Cause.EXPIRED
+        if not self.has_terms:
+            return Cause.OTHER_TERMS
+        if self.reset_from is None or self.now < self.reset_from:
+            return None
+        return Cause.SIGNERS_LEFT if self.have_signers_left else Cause.LATE
+
+    def find_obstacle(self, table: StoredTable | None, executed_at: int) -> str | None:
+        """Return a sentence on why a reset at that time must not install this finalized table, or None if it may."""
+        if table is None:
+            return "The stake chain has no valid, finalized table."
+        name = f"The table of {format_timestamp(table.timestamp)}"
+        if table.total_weight < self.terms.min_stake:
+            return f"{name} has {format_shares(table.total_weight)}, and needs {format_shares(self.terms.min_stake)}."
+        if has_expired(table.timestamp, executed_at + CATCH_UP_S):
+            return f"{name} would expire before the timelock could install it, so a refresh must come first."
+        # Tables are handed over in order, so the chain would stop at any of the later ones too.
+        path = self._accepted_tables(table.timestamp)
+        if not all(self.stake.can_hand_over(step, self.terms.threshold) for step in path):
+            members = self.stake.members
+            if forgers := sorted(members[row] for row in self.stake.forgers & members.keys()):
+                return (
+                    f"{format_addresses(forgers)} signed a false handover, which they could send again. Eject them "
+                    "first: remove them from `operators`, and apply the file."
+                )
+            return f"{name} could not be handed over, because too many of its operators have left."
+        if table.timestamp > self.now:
+            return f"{name} is later than this chain's latest block."
+        if self.cause in (None, Cause.SIGNERS_LEFT, Cause.LATE) and not self._is_ahead(table):
+            return f"{name} is not later than this chain's."
+        return None
+
+    def _is_ahead(self, table: StoredTable) -> bool:
+        return self.latest is None or table.timestamp > self.latest.timestamp
+
+    def _accepted_tables(self, since: int) -> list[StoredTable]:
+        return [
+            table
+            for table in self.stake.tables
+            if table.timestamp >= since and table.total_weight >= self.terms.min_stake
+        ]
+
+
+def build_handover_terms(
+    deployment: AvsDeployment, chain: DestinationChain, entry: OperatorSetConfig
+) -> HandoverTerms:
+    """Return the file's terms. A handover controls the chain, so it must not be easier to sign than a report."""
+    threshold = BasisPoints(max(LOWEST_THRESHOLD, chain.threshold))
+    return HandoverTerms(deployment.source.addresses["reports"], threshold, entry.min_stake)
+
+
+async def read_destination_tables(
+    deployment: AvsDeployment, entry: OperatorSetConfig
+) -> list[DestinationTables]:
+    """Return an operator set's state on each destination chain. Raises ChainError."""
+    key = deployment.operator_set_id(entry)
+    address = deployment.source.verifier(entry.curve)
+    # The stake chain is read last, so that it shows every true table that a destination has.
+    verifiers = [await VerifierAtBlock.at_head(site.chain, address) for site in deployment.destinations]
+    finalized_block = await deployment.source.chain.finalized_block_number()
+    source = await VerifierAtBlock.at_head(deployment.source.chain, address)
+    comparisons = [await compare_even_if_expired(source, verifier, key) for verifier in verifiers]
+    forgers: set[Address] = set()
+    for site, verifier, comparison in zip(deployment.destinations, verifiers, comparisons, strict=True):
+        if comparison.false_table is not None:
+            forgers |= await find_forgers(site, source, verifier, key, entry.curve)
+    tables = await source.read_tables_after(key, max(0, source.block.timestamp - OWN_TABLE_LIFETIME_S))
+    stake = StakeTables(tables, finalized_block, await _read_members(deployment, entry), frozenset(forgers))
+    states = []
+    for chain, verifier, comparison in zip(deployment.config.chains, verifiers, comparisons, strict=True):
+        site = deployment.sites[chain.chain_id]
+        terms = build_handover_terms(deployment, chain, entry)
+        delay_s = await site.read(TIMELOCK, site.timelock, "getMinDelay", default=0)
+        current = await _read_latest(site, verifier, key, terms)
+        states.append(
+            DestinationTables(
+                site, entry, stake, terms, verifier.block.timestamp, delay_s, comparison, *current
+            )
+        )
+    return states
+
+
+async def _read_latest(
+    site: AvsSite, verifier: VerifierAtBlock, key: OperatorSetId, terms: HandoverTerms
+) -> tuple[StoredTable | None, int, bool]:
+    if not (timestamp := await verifier.read_latest_timestamp(key)):
+        return None, 0, False
+    latest = await verifier.require_table(key, timestamp)
+    block = await require_block(site.chain, latest.block)
+    return latest, block.timestamp, await verifier.read_terms(key) == terms
+
+
+async def _read_members(deployment: AvsDeployment, entry: OperatorSetConfig) -> dict[Address, Address]:
+    """Read EigenLayer's current members, because the latest table may not show an ejection yet."""
+    site = deployment.stake
+    key = deployment.operator_set_id(entry)
+    members = await site.read(MANAGER, site.eigenlayer("allocation_manager"), "getMembers", key)
+    if entry.curve == "bn254":
+        return {member: member for member in members}
+    keys = site.eigenlayer("key_registrar")
+    return {await site.read(KEYS, keys, "getECDSAAddress", key, member): member for member in members}
