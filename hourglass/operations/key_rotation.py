@@ -70,7 +70,8 @@ class KeyRotation:
                 return (
                     f"Leave the operator set. For {days:.1f} days after that the operator can still be slashed, and "
                     "EigenLayer accepts no new key. Keep the node running with the old key: phases that have "
-                    "already started, which last a week at most, still use it."
+                    "already started, which last a week at most, still use it, and so does the handover of the next "
+                    "operator table to a destination chain."
                 )
             case KeyChangeStep.WAIT:
                 last = await self.keys.last_slashable_block(head)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from hourglass.avs.deployment import MANAGER, PERMISSIONS
+from hourglass.avs.membership.handover_duties import Destinations, HandoverDuty
 from hourglass.avs.membership.joining import (
     Allocation,
     OperatorCall,
@@ -50,7 +51,11 @@ class Departure:
     """The estimated time of that block."""
     attempts: list[OpenAttempt] = field(default_factory=list)
     needs_agent: bool = False
-    """True unless it is certain that no phase will ask for the operator's signature."""
+    """True unless it is certain that no phase and no handover will need the operator's signature."""
+    handover_expected_at: int | None = None
+    """The usual time by which every destination chain has a table without the operator, while one may lack it."""
+    handover_latest_at: int | None = None
+    """The expiry of the last table with the operator, while a destination chain may need its signature."""
     waits: list[Wait] = field(default_factory=list)
 
 
@@ -62,6 +67,7 @@ class Leaving:
     keys: OperatorKeys
     sets: Sequence[OperatorSetId]
     progress: Progress
+    destinations: Destinations
 
     @property
     def operator(self) -> Address:
@@ -134,6 +140,12 @@ class Leaving:
             departure.needs_agent = True
             departure.waits.append(Wait("executions", f"The running executions could not be read: {error}"))
         try:
+            await self.progress.during("Reading the destination chains", self._read_handovers(departure))
+        except ChainError as error:
+            departure.needs_agent = True
+            text = f"Whether a destination chain needs the operator's signature is unknown: {error}"
+            departure.waits.append(Wait("handover", text))
+        try:
             await self._collect_pay(departure, payer, gas_price_wei)
         except (ChainError, ConfigError) as error:
             departure.waits.append(Wait("pay", f"Not all pay was collected: {error}"))
@@ -191,6 +203,19 @@ class Leaving:
             waits.append(Wait("executions", text))
         departure.needs_agent = bool(waits)
         departure.waits += waits
+
+    async def _read_handovers(self, departure: Departure) -> None:
+        last_duties: dict[OperatorSetId, HandoverDuty] = {}
+        for duty in await self.destinations.find_duties(self.sets):
+            if self.operator in duty.table.members:
+                last_duties.setdefault(duty.table.operator_set, duty)
+        if not (duties := last_duties.values()):
+            return
+        now = (await self.source.head()).timestamp
+        departure.needs_agent = True
+        departure.waits += [Wait("handover", duty.describe(now)) for duty in duties]
+        departure.handover_expected_at = max(duty.expected_at(now) for duty in duties)
+        departure.handover_latest_at = max(duty.expires_at for duty in duties)
 
     async def _collect_pay(self, departure: Departure, payer: Payer | None, gas_price_wei: int) -> None:
         chain, operator, claims = self.source, self.operator, []

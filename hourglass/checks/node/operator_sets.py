@@ -22,6 +22,7 @@ from hourglass.workflow.identifiers import Address, CurveType, OperatorSetId
 RECENT_BLOCKS = BlockSpan(2_000, 1_000)
 """The block range to search for recent phases. Most endpoints serve this range in a single request."""
 ALLOCATE_ADVICE = "Allocate stake to the operator set, and wait for its next table."
+LEFT_ADVICE = "If the operator has left, keep the agent running for as long as `hourglass avs leave` says."
 JOIN_ECDSA_ADVICE = (
     "Join the replacement operator set, which uses ECDSA keys: the manual's page operators/leave-bn254."
 )
@@ -90,7 +91,11 @@ def _evaluate_operator_set(state: OperatorSetState, head: Block, resources: Node
     keys = resources.keys.get()
     index = state.table.index_of(keys.address)
     if index is None:
-        advice = f"Check its registration and allocation. {FIRST_REFRESH_ADVICE}" if state.is_own else ""
+        advice = (
+            f"Check its registration and allocation. {FIRST_REFRESH_ADVICE} {LEFT_ADVICE}"
+            if state.is_own
+            else ""
+        )
         return fails(f"{keys.address} is not in its table.", Reason.NOT_A_MEMBER, advice)
     if (
         keys.public_keys is not None

@@ -44,11 +44,12 @@ async def leave(
 ) -> None:
     """Leave an AVS as an operator: deregister, deallocate the stake, and claim and withdraw the pay.
 
-    Ends with how long the stake stays slashable, and with the running executions that still need the agent. Run the
-    command again until nothing is left: it sends only what is missing, and collects what was earned meanwhile. It
-    needs neither the agent's signing keys nor its journal.
+    Ends with how long the stake stays slashable, and with the running executions and destination chains that still
+    need the agent. Run the command again until nothing is left: it sends only what is missing, and collects what was
+    earned meanwhile. It needs neither the agent's signing keys nor its journal.
     """
     from agent.config import AgentConfig
+    from hourglass.avs.membership.handover_duties import Destinations
     from hourglass.avs.membership.leaving import Leaving
     from hourglass.avs.networks import stake_settings
     from hourglass.chain.client import EvmChain
@@ -71,7 +72,9 @@ async def leave(
     source = await context.enter_resource(EvmChain.connect(config.chain, monotonic=True))
     keys = await context.enter_resource(open_operator_keys(config.chain, operator, sets[0]))
     # A Safe's calls are simulated on a fork, where gas is free.
-    gas_price_wei, leaving, sent = (await source.fees()).price_wei, Leaving(source, keys, sets, progress), []
+    gas_price_wei = (await source.fees()).price_wei
+    leaving = Leaving(source, keys, sets, progress, Destinations(source, config.chain, config.chains))
+    sent = []
     if calls := await progress.during("Reading EigenLayer", leaving.next_calls()):
         if account is None:
             raise invalid_config_error(
@@ -97,6 +100,10 @@ def _choose_sets(config: "AgentConfig", file: Path, numbers: list[int] | None) -
     return [key for key in sets if not numbers or key.number in numbers]
 
 
+def _format_time(timestamp: int | None) -> str | None:
+    return None if timestamp is None else format_timestamp(timestamp)
+
+
 def _show(output: Format, operator: Address, sent: list[str], departure: "Departure") -> None:
     executions = [
         {
@@ -117,6 +124,8 @@ def _show(output: Format, operator: Address, sent: list[str], departure: "Depart
             "slashable until block": departure.slashable_until_block,
             "executions": executions,
             "agent needed": departure.needs_agent,
+            "handover expected by": _format_time(departure.handover_expected_at),
+            "handover needed until": _format_time(departure.handover_latest_at),
             "complete": not departure.waits,
             "waiting": [{"for": wait.subject, "detail": wait.text} for wait in departure.waits],
         }

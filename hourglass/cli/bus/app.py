@@ -342,6 +342,7 @@ async def init(
             named_aggregators=aggregators or (),
             public_keys=public_keys or (),
             is_new_bus=not has_operators(folder),
+            load_network=lambda: context.network,
         )
     # Validate only the options given in this run: saved options may name an operator that has since left.
     leaf_nodes = {assignment.partition("=")[0] for assignment in behind or () if assignment}

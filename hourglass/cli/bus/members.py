@@ -3,10 +3,12 @@
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
+from hourglass.avs.membership.handover_duties import Destinations, HandoverDuty
 from hourglass.avs.membership.open_attempts import OpenAttempt, find_open_attempts
 from hourglass.bus.buckets import MIB
 from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
+from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
@@ -16,9 +18,10 @@ from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.cli.common.sending import TerminalProgress
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError
+from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error, value_errors
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId
 from messages.node_permissions import (
     StreamRights,
     agent_users,
@@ -33,6 +36,8 @@ from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 OBSERVER_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]+")
 MAX_LISTED_EXECUTIONS = 20
+LOWEST_HANDOVER_THRESHOLD = BasisPoints(6_666)
+"""Mirrors the constant in `AvsVerifier.sol`."""
 OperatorSets = tuple[OperatorSetId, ...]
 
 
@@ -44,12 +49,13 @@ async def find_members(
     named_aggregators: Sequence[str] = (),
     public_keys: Sequence[str] = (),
     is_new_bus: bool = False,
+    load_network: Callable[[], NetworkConfig] | None = None,
 ) -> tuple[BusMember, ...]:
     """Return all members of the bus. Raises ChainError or ConfigError.
 
     Members that the command line does not give are read from the chain. `connect` returns the chain connection, and is
     called only if such a read is needed. A set without a table is accepted only if `is_new_bus`, which means that the
-    bus has no operator that could be locked out.
+    bus has no operator that could be locked out. `load_network` returns the settings with the destination chains.
     """
     default_avs = ""
     if not (operators and named_aggregators and all("/" in text for text in options.operator_sets)):
@@ -58,7 +64,7 @@ async def find_members(
     sets = tuple(parse_operator_set(text, default_avs) for text in options.operator_sets)
     revoked = frozenset(map(parse_address_argument, options.revoked))
     sets_by_operator = {parse_address_argument(text): sets for text in operators} or await read_operators(
-        await connect(), sets, revoked, is_new_bus
+        await connect(), sets, revoked, is_new_bus, load_network() if load_network else None
     )
     # Only a note, because a saved operator leaves the tables sooner or later.
     for absent in sorted(revoked - sets_by_operator.keys()):
@@ -155,13 +161,17 @@ def _validate_observer_name(name: str) -> str:
 
 
 async def read_operators(
-    chain: EvmChain, sets: OperatorSets, revoked: Collection[Address], is_new_bus: bool
+    chain: EvmChain,
+    sets: OperatorSets,
+    revoked: Collection[Address],
+    is_new_bus: bool,
+    network: NetworkConfig | None,
 ) -> dict[Address, OperatorSets]:
     """Map each operator to the sets that count its stake, and report who has left. Raises ChainError or ConfigError.
 
     A phase keeps the table with which it started. An operator that has left therefore needs the bus for at most the
     longest phase timeout after the first table without it. Anyone who starts an execution before that table can cause
-    this delay, and `--revoke` overrides it.
+    this delay, and `--revoke` overrides it. The same holds until every destination chain has a table without it.
 
     The result includes `revoked` operators. They only determine which stalled executions are reported.
     """
@@ -171,16 +181,18 @@ async def read_operators(
     skipped = [table for table, members in latest.items() if members.isdisjoint(revoked)]
     try:
         attempts = await find_open_attempts(chain, sets, TerminalProgress(), skipped)
+        duties = await Destinations(chain, network.chain, network.chains).find_duties(sets) if network else []
     except ChainError as error:
         detail = (
-            "The bus is unchanged, because the operators of running executions could not be read: "
+            "The bus is unchanged, because the operators of running executions or handovers could not be read: "
             f"{error.detail.removesuffix('.')}. Retry, or name each --operator."
         )
         raise ChainError(error.reason, detail) from error
     _report_departures(attempts, current, revoked)
+    _report_handovers(duties, current, revoked)
     counted = {operator_set: set(current.get(operator_set, ())) for operator_set in sets}
-    for attempt in attempts:
-        counted[attempt.table.operator_set] |= attempt.table.members
+    for table in [attempt.table for attempt in attempts] + [duty.table for duty in duties]:
+        counted[table.operator_set] |= table.members
     return {
         operator: tuple(operator_set for operator_set in sets if operator in counted[operator_set])
         for operator in sorted(set().union(*counted.values()))
@@ -255,6 +267,35 @@ def _report_departures(
         "latest table has a quorum without those operators:",
         stalled,
     )
+
+
+def _report_handovers(
+    duties: Sequence[HandoverDuty],
+    current: Mapping[OperatorSetId, frozenset[Address]],
+    revoked: Collection[Address],
+) -> None:
+    """Print which former members keep their access for a handover, and which handovers the revoked ones can block."""
+    reported = set[tuple[Address, OperatorSetId]]()
+    for duty in duties:  # The latest table comes first.
+        table = duty.table
+        operator_set = table.operator_set
+        for operator in sorted(table.members.difference(current.get(operator_set, ()), revoked)):
+            if (operator, operator_set) not in reported:
+                reported.add((operator, operator_set))
+                print_warning(
+                    f"{operator} has left operator set {operator_set.number}, but keeps its access: a destination "
+                    f"chain may need its signature for a handover until {format_timestamp(duty.expires_at)} at most. "
+                    f"{' '.join(duty.chains)} To disconnect the operator now, pass --revoke {operator}."
+                )
+    for duty in duties:
+        table = duty.table
+        others = table.weight_of(table.members.difference(revoked))
+        if not quorum_reached(others, table.total_weights, LOWEST_HANDOVER_THRESHOLD):
+            print_warning(
+                f"Without the revoked operators, the table of operator set {table.operator_set.number} of "
+                f"{format_timestamp(table.reference_timestamp)} cannot sign a handover. {' '.join(duty.chains)} The "
+                "owner must reset each chain that has no later table, with `hourglass avs apply`."
+            )
 
 
 def _list_executions(heading: str, attempts: Sequence[OpenAttempt]) -> None:
