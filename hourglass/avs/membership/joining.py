@@ -12,6 +12,7 @@ from typing import Any
 
 from hourglass.avs.config import CORE_NAMES, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
+from hourglass.avs.membership.destination_contracts import find_other_verifier
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
 from hourglass.avs.slashing.offences import describe_liability
@@ -148,7 +149,7 @@ class Choices:
 
 
 def check_invitation(invitation: Invitation) -> None:
-    """Raise ConfigError if an invitation is incomplete, or passes off other contracts as EigenLayer's."""
+    """Raise ConfigError if an invitation is incomplete, or passes off other contracts as EigenLayer's or its own."""
     stake = invitation.stake_chain
     for chain in (invitation.chain, stake, *invitation.chains):
         if STAKE_CHAIN_OF.get(chain.chain_id, stake.chain_id) != stake.chain_id:
@@ -164,6 +165,8 @@ def check_invitation(invitation: Invitation) -> None:
                     f"The invitation names {given} as EigenLayer's {name} on chain {chain.chain_id}, but that "
                     f"contract is at {genuine}. Do not use this invitation."
                 )
+    if flaw := find_other_verifier(invitation):
+        raise invalid_config_error(f"{flaw} Do not use this invitation.")
     missing = [name for name in CORE_NAMES if getattr(stake.eigenlayer, name) is None]
     missing += [
         name for name in ("state_machine", "releases") if not getattr(invitation.chain.contracts, name)

@@ -13,7 +13,9 @@ from agent.signer.keys import open_keys, operator_address
 from agent.signer.signer import OperatorKeys
 from aggregator.config import AggregatorConfig
 from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.membership.destination_contracts import find_deliveries_flaw
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
+from hourglass.avs.membership.handover_duties import open_other_chain
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.joining import Choices, Core, Joining, Wait, find_table_waits, list_judges
 from hourglass.avs.membership.roles import Role
@@ -40,7 +42,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.terminal_text import sanitize_for_terminal
-from hourglass.errors import HourglassError
+from hourglass.errors import ChainError, HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
@@ -87,7 +89,7 @@ class JoinRun:
             core = Core(
                 EvmChain(rpc, ChainId(stake.chain_id), ZERO_ADDRESS, source.machine), self.home.invitation
             )
-            await await_with_progress("Verifying the invitation", self._verify(source, core))
+            await await_with_progress("Verifying the invitation", self._verify(source, core, config))
             await warn_about_endpoints(EndpointNeeds(Role.operator, source, config.chain), config.chains)
             exposures = await await_with_progress("Reading the slashing terms", self._exposures(source, core))
             # An agent may already run with existing settings, so only its operator may add the setting to those.
@@ -135,11 +137,18 @@ class JoinRun:
                 "the operator's key as --key, or pass another --folder."
             )
 
-    async def _verify(self, source: EvmChain, core: Core) -> None:
+    async def _verify(self, source: EvmChain, core: Core, config: AgentConfig) -> None:
         await core.chain.check_chain_id()
         await verify_state_machine(source, core.invitation)
         for entry in self.sets:
             await core.check_operator_set(entry)
+        for endpoint in config.chains:
+            try:
+                await verify_destination(source, core.invitation, endpoint)
+            except ChainError as error:
+                # An operator needs no endpoint of a destination chain, so a failing one must not keep it out.
+                text = f"The contracts on chain {endpoint.chain_id} were not verified: {error}"
+                print_warning(sanitize_for_terminal(text))
 
     async def _exposures(self, source: EvmChain, core: Core) -> dict[int, list[Exposure]]:
         scope = await SlashingScope.find(
@@ -229,6 +238,18 @@ class JoinRun:
         if has_departed and not joined:
             return []  # the bus admits no operator that has left
         waits = await find_table_waits(source, joining.operator, joined)
+        contracts = self.home.invitation.chain.contracts
+        if (
+            self.home.invitation.chains
+            and contracts.bn254_verifier
+            and config.chain.reports != contracts.reports
+        ):
+            # An invitation alone never changes what an existing agent signs.
+            text = (
+                f"The agent must sign handovers to the AVS's destination chains. Set `chain.reports` to "
+                f"{contracts.reports} in {self.home.settings_file}, and restart the agent."
+            )
+            waits.append(Wait("settings", text))
         invited = self.home.invitation.bus
         if "url" not in config.bus.model_fields_set:
             text = f"Ask the AVS for its bus's URL and CA certificate, and set `bus` in {self.home.settings_file}."
@@ -259,6 +280,16 @@ async def verify_state_machine(source: EvmChain, invitation: Invitation) -> None
     eigenlayer = chain.eigenlayer.model_copy(update=core)
     if flaw := await find_verifier_flaw(source, avs, chain.contracts, eigenlayer, stake.chain_id):
         raise invalid_config_error(f"{flaw} Do not use this invitation.")
+
+
+async def verify_destination(source: EvmChain, invitation: Invitation, endpoint: ConnectionConfig) -> None:
+    """Raise ConfigError if the invitation's deliveries contract on the endpoint's chain is false. Raises ChainError."""
+    for invited in invitation.chains if invitation.chain.contracts.bn254_verifier else ():
+        if invited.chain_id == endpoint.chain_id:
+            async with AsyncExitStack() as stack:
+                chain = await open_other_chain(source, endpoint, stack)
+                if flaw := await find_deliveries_flaw(invitation, invited, chain):
+                    raise invalid_config_error(f"{flaw} Do not use this invitation.")
 
 
 def _note(text: str) -> None:
@@ -338,6 +369,7 @@ async def _write_settings(
         for destination in config.chains:
             async with open_remote_deliveries(destination.to_chain_config()) as remote:
                 await remote.read_config()
+            await verify_destination(source, home.invitation, destination)
         await warn_about_endpoints(EndpointNeeds(role, source, config.chain), config.chains)
     # The first run creates the key for the bus, so only a later run can connect.
     had_bus = home.uses_bus and "url" in (home.read_settings().get("bus") or {})
