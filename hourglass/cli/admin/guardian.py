@@ -52,12 +52,13 @@ async def resume(context: AccountContext, chain: ChainsOption = None) -> None:
 
     If the owner is a timelock, the first run schedules the call, and a run after the delay executes it. Values and
     executions from before the resumption stay unusable. If you ejected operators, resume only once each chain has an
-    operator table without them. Exits with 1 if a chain fails.
+    operator table without them. A destination chain with a false operator table stays stopped until the owner has
+    reset it. Exits with 1 if a chain fails.
     """
     _ = context.account
 
     async def step(site: AdminSite) -> Row:
-        if (taken := await resume_guard(payer_on(site), site.config)) is None:
+        if (taken := await resume_guard(payer_on(site), site.config, context.chain)) is None:
             return {"state": "already running"}
         return taken.fields() | ({"state": "running"} if taken.is_done else {})
 

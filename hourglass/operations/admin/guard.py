@@ -1,12 +1,18 @@
 """Stops and resumes one chain's guarded deliveries and feeds, and vetoes a trust policy's pending version."""
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
+from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, OtherChainConfig
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.tables.comparison import compare_tables
+from hourglass.chain.tables.refreshing import open_own_verifiers
+from hourglass.chain.tables.stored import VerifierAtBlock
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.guards import (
@@ -65,12 +71,59 @@ async def stop_guard(payer: Payer, config: ChainConfig | OtherChainConfig) -> tu
     return guard.address, was_stopped
 
 
-async def resume_guard(payer: Payer, config: ChainConfig | OtherChainConfig) -> OwnerStep | None:
-    """Resume a chain's guard as its owner. Return None if it is running. Raises ConfigError or ChainError."""
+async def resume_guard(
+    payer: Payer, config: ChainConfig | OtherChainConfig, connect_source: Callable[[], Awaitable[EvmChain]]
+) -> OwnerStep | None:
+    """Resume a chain's guard as its owner. Return None if it is running. Raises ConfigError or ChainError.
+
+    On a destination chain with a false operator table, the call can be scheduled, but its execution raises ChainError.
+    """
     guard = await require_guard(payer.chain, config)
     if not await guard.read_one("stopped"):
         return None
-    return await send_as_owner(payer, await guard.read_one("owner"), [guard.build_call("resume")])
+    owner = await guard.read_one("owner")
+    calls = [guard.build_call("resume")]
+    if isinstance(config, OtherChainConfig) and await _would_take_effect(payer.chain, owner, calls):
+        await _require_true_tables(connect_source, payer.chain, Address.parse(config.deliveries))
+    return await send_as_owner(payer, owner, calls)
+
+
+async def _would_take_effect(chain: EvmChain, owner: Address, calls: list[CallContract]) -> bool:
+    if (timelock := await Timelock.find(chain, owner)) is None:
+        return True
+    return (await timelock.next_calls(calls)).execute is not None or not await timelock.delay_s()
+
+
+async def _require_true_tables(
+    connect_source: Callable[[], Awaitable[EvmChain]], chain: EvmChain, deliveries: Address
+) -> None:
+    """Raise ChainError unless an AVS's own tables on a destination chain equal the stake chain's.
+
+    A guarded feed accepts the latest table even if it precedes the resume, so only a reset discards a false one.
+    """
+    verifier = await chain.view_or_none(load_contract("RemoteDeliveries"), deliveries, "verifier")
+    if verifier is None or not await chain.has_code(verifier) or not await chain.is_own_verifier(verifier):
+        return
+    source = await connect_source()
+    for own in await open_own_verifiers(source):
+        destination = await VerifierAtBlock.at_head(chain, own.address)
+        original = await VerifierAtBlock.at_head(source, own.address)
+        for operator_set in await own.operator_sets():
+            comparison = await compare_tables(original, destination, operator_set)
+            if comparison.false_table is not None:
+                error = ChainError(
+                    Reason.TABLE_FALSE,
+                    f"The guard stays stopped, because block {comparison.false_table.block} stored a false table of "
+                    f"operator set {operator_set}.",
+                )
+                error.advice = "Reset the chain with `hourglass avs apply` first."
+                raise error
+            if not comparison.is_complete:
+                raise ChainError(
+                    Reason.ENDPOINT_LAGS,
+                    f"The guard stays stopped, because a table of operator set {operator_set} is later than the stake "
+                    "chain's latest block, and may be false.",
+                )
 
 
 async def replace_guardian(
