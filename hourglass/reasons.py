@@ -155,7 +155,8 @@ class Reason(Enum):
         "The operator registered later, deregistered, or has no stake or key in that operator table.",
         (
             "If this is your operator, check its registration and allocation. Later phases use the next operator "
-            "table, which takes minutes if the AVS keeps its own tables, and up to a week with EigenLayer's."
+            "table, which takes minutes if the AVS keeps its own tables, and up to a week with EigenLayer's. If it "
+            "has left, keep the agent running for as long as `hourglass avs leave` says."
         ),
     )
     TABLE_UNAVAILABLE = (
@@ -205,20 +206,22 @@ class Reason(Enum):
         (
             "If a newer table exists, start a new execution. If tables are punctual, shorten the phase's timeout. "
             "Anyone can refresh an AVS's own overdue table with "
-            "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL`. Report a late table of "
-            "EigenLayer's to EigenLayer."
+            "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL`. A destination chain needs a "
+            "handover, or the owner's reset once its table has expired. Report a late table of EigenLayer's to "
+            "EigenLayer."
         ),
     )
     TABLE_OVERDUE = (
         "table_overdue", Fault.WORLD,
         "The next operator table is late.",
         (
-            "No aggregator has refreshed the AVS's own table for 83 hours, or EigenLayer has missed its update "
-            "interval."
+            "No aggregator has refreshed the AVS's own table for 83 hours or handed it over to a destination chain, "
+            "or EigenLayer has missed its update interval."
         ),
         (
             "Anyone can refresh an AVS's own table with "
             "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL`. "
+            "A destination chain needs a handover, and the owner's reset if none comes before its table expires. "
             "Report a late table of EigenLayer's to EigenLayer. Work continues until the table expires, and resumes "
             "with the next one."
         ),

@@ -177,12 +177,15 @@ class TableOutlook:
             ),
             key=lambda found: found.stops_at or float("inf"),
         )
-        for subject, chain_id, _, verdict, _ in forecasts:
+        for subject, chain_id, facts, verdict, _ in forecasts:
             if not verdict.is_accepted:
                 detail = (
                     f"{subject} on chain {chain_id} cannot use operator set {operator_set}. {verdict.detail}"
                 )
-                return HourglassError(verdict.reason, detail)
+                problem = HourglassError(verdict.reason, detail)
+                if facts.is_handed_over:
+                    problem.advice = verdict.advice
+                return problem
         for subject, chain_id, facts, _, stops_at in forecasts:
             if facts.overdue_at is not None and facts.as_of > facts.overdue_at:
                 detail = (

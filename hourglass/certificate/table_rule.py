@@ -12,7 +12,7 @@ from hourglass.reasons import Reason
 
 TRANSPORT_GRACE_S = 3 * 3_600
 """Seconds by which a table may be late before it is overdue. A transported table's reference block must become final
-first, and a refresh may wait for cheaper gas.
+first, a refresh may wait for cheaper gas, and a handover follows it by less than half an hour.
 """
 
 
@@ -57,6 +57,16 @@ class Remedy(Enum):
         "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL`. Schedules and renewals then "
         "resume."
     )
+    HAND_OVER = (
+        "The chain needs a handover of the stake chain's next table, which a running aggregator sends by itself. Two "
+        "thirds of the stake in the chain's latest table must run their agents, including operators that have left. "
+        "`hourglass avs check` shows whether the stake chain's table is late too. If no handover will come before "
+        "the table expires, the AVS's owner must reset the chain with `hourglass avs apply`."
+    )
+    RESET = (
+        "The chain has no valid table that could sign a handover. The AVS's owner must reset the chain with "
+        "`hourglass avs apply`, which takes the timelock's delay. Schedules and renewals then resume."
+    )
     ADD_STAKE = (
         "Operators must allocate more stake, which counts from the next table. The minimum of a feed or a deliveries "
         "contract is immutable, so only a new contract can accept less."
@@ -98,11 +108,15 @@ class TableFacts:
     interval_s: int = 0
     """The longest regular time between two tables on the chain. 0 means unknown."""
     is_own: bool = False
-    """True if the AVS keeps its own tables, which anyone can refresh."""
+    """True if the AVS keeps its own tables, which anyone can refresh on the stake chain."""
+    is_handed_over: bool = False
+    """True for an AVS's own table on a destination chain."""
 
     @property
     def remedy_for_age(self) -> Remedy:
         """The way to get a newer table."""
+        if self.is_handed_over:
+            return Remedy.RESET if self.as_of > self.latest + self.staleness_s else Remedy.HAND_OVER
         return Remedy.REFRESH if self.is_own else Remedy.AWAIT_TABLE
 
     @property

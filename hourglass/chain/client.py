@@ -72,6 +72,7 @@ class EvmChain(ContractCalls):
         self.cached_table = state.cached_table
         self.has_own_tables = state.has_own_tables
         self.is_own_verifier = state.is_own_verifier
+        self.is_destination_verifier = state.is_destination_verifier
 
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
         self.block_by_hash = events.block_by_hash

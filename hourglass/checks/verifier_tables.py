@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
+from hourglass.certificate.table_rule import Remedy, TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
@@ -36,6 +36,10 @@ class TrustedSet:
 
     async def grade(self, latest: TableFacts | None) -> CheckResult | None:
         """Grade the result of `read_latest` as `grade_table` does. Raises ChainError."""
+        if latest is None and await self.chain.is_destination_verifier(self.verifier):
+            return fails(
+                "The set has no stake table on that chain yet.", Reason.TABLE_UNAVAILABLE, Remedy.RESET.value
+            )
         if latest is None and await self.chain.is_own_verifier(self.verifier):
             return fails("The set has no stake table yet.", Reason.TABLE_UNAVAILABLE, FIRST_REFRESH_ADVICE)
         return grade_table(latest, self.limits)

@@ -59,7 +59,7 @@ class StateReader:
     _table_reads: CoalescedReads[TableId, "AnyTable"] = field(default_factory=CoalescedReads, init=False)
     _verifier: Address | None = field(default=None, init=False)
     """The cached address of the BN254 certificate verifier, which never changes."""
-    _is_own: BoundedCache[Address, bool] = field(
+    _stake_chains: BoundedCache[Address, int | None] = field(
         default_factory=partial(BoundedCache, MAX_VERIFIERS), init=False
     )
     _own_tables: "OwnTables | None" = field(default=None, init=False)
@@ -170,15 +170,22 @@ class StateReader:
 
     async def is_own_verifier(self, verifier: Address) -> bool:
         """Return True if a verifier has the interface of an AVS's own. `own_verifiers.py` verifies its code."""
-        if (is_own := self._is_own.get(verifier)) is None:
-            try:
-                await self.calls.view(load_contract("Bn254AvsVerifier"), verifier, "REFRESH_INTERVAL")
-            except RevertedError:
-                is_own = False
-            else:
-                is_own = True
-            self._is_own[verifier] = is_own
-        return is_own
+        return await self._read_stake_chain(verifier) is not None
+
+    async def is_destination_verifier(self, verifier: Address) -> bool:
+        """Return True if a verifier is an AVS's own, and gets its tables by handovers from another chain."""
+        return await self._read_stake_chain(verifier) not in (None, self.calls.chain_id)
+
+    async def _read_stake_chain(self, verifier: Address) -> int | None:
+        if verifier in self._stake_chains:
+            return self._stake_chains[verifier]
+        chain_id: int | None
+        try:
+            (chain_id,) = await self.calls.view(load_contract("Bn254AvsVerifier"), verifier, "stakeChain")
+        except RevertedError:
+            chain_id = None
+        self._stake_chains[verifier] = chain_id
+        return chain_id
 
     async def _read_verifier(self) -> Address:
         if self._verifier is None:

@@ -132,6 +132,7 @@ async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, 
         receiver=receiver,
         interval_s=table_interval_s(chain.chain_id, is_own),
         is_own=is_own,
+        is_handed_over=is_own and await chain.is_destination_verifier(verifier),
     )
     updater = await read_table_updater(chain, verifier)
     chain.followed.follow("TransportedTables", verifier, "operatorTableUpdater")

@@ -14,6 +14,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.checks.avs.destinations import check_handovers
 from hourglass.checks.avs.roles import (
     check_contract_roles,
     check_delays,
@@ -70,6 +71,15 @@ async def run_checks(
                 ("concentration", about, stake.check_concentration()),
                 ("slashing", about, check_slashing(deployment, stake.key)),
                 ("value at risk", about, stake.check_value_at_risk()),
+            ]
+            checks += [
+                (
+                    "handovers",
+                    f"{about}, chain {chain.chain_id}",
+                    check_handovers(deployment, chain, entry.id),
+                )
+                for chain in deployment.config.chains
+                if deployment.config.has_own_tables
             ]
         checks += [
             ("tables", "feeds", check_feed_tables(deployment, source, network.chain)),

@@ -12,12 +12,13 @@ from hourglass.avs.planning.probes import probe_calculator
 from hourglass.avs.slashing.slasher import WAD, read_exposures
 from hourglass.avs.values import format_shares
 from hourglass.certificate.certification import AnyTable
-from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
+from hourglass.certificate.table_rule import Remedy, TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
+from hourglass.chain.tables.stored import VerifierAtBlock
 from hourglass.checks.avs.roles import (
     describe_keyed_forgery,
     describe_tolerances,
@@ -121,8 +122,17 @@ class StakeChecks:
                 threshold, least = [await _read_deliveries(site, name) for name in ("threshold", "minStake")]
                 if threshold:
                     uses.append(Use(f"chain {site.chain_id}", threshold, least))
+            uses += [use async for use in self._list_handover_uses()]
             self._uses = uses
         return self._uses
+
+    async def _list_handover_uses(self) -> AsyncIterator[Use]:
+        """Yield each chain's terms for handovers, whose quorum controls the chain whatever its consumers require."""
+        for site in self.deployment.destinations if self._has_own_tables else ():
+            verifier = await VerifierAtBlock.at_head(site.chain, site.verifier(self.entry.curve))
+            if await verifier.read_latest_timestamp(self.key):
+                terms = await verifier.read_terms(self.key)
+                yield Use(f"handovers on chain {site.chain_id}", terms.threshold, terms.min_stake)
 
     def _list_uses(self, workflow: RegisteredWorkflow) -> list[Use]:
         name = f"workflow {workflow.definition.name}"
@@ -179,15 +189,25 @@ class StakeChecks:
     async def check_tables(self) -> AsyncIterator[CheckResult]:
         """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""
         source, next_staleness_s = self.deployment.source, await self._staleness_s()
-        for site in (source, *self.destinations):
+        # An AVS hands every set's tables over, because feeds can trust any of its sets.
+        for site in (source, *(self.deployment.destinations if self._has_own_tables else self.destinations)):
             verifier = site.verifier(self.entry.curve)
             where = f"on chain {site.chain_id}"
-            if (latest := await TableChecker().read(site.chain, TableId(self.key, LATEST), verifier)) is None:
+            is_handed_over = self._has_own_tables and site is not source
+            latest = None
+            # An own verifier may be deployed on a destination chain later than the state machine.
+            if not is_handed_over or await site.chain.has_code(verifier):
+                latest = await TableChecker().read(site.chain, TableId(self.key, LATEST), verifier)
+            if latest is None:
                 advice = FIRST_REFRESH_ADVICE if self._has_own_tables else MORE_STAKE_ADVICE
+                if is_handed_over:
+                    advice = Remedy.RESET.value
                 yield fails(f"There is no table {where}.", Reason.TABLE_UNAVAILABLE, advice)
                 continue
             holder = site.addresses["state_machine" if site is source else "deliveries"]
-            own_s = await site.chain.view_or_none(site.chain.machine, holder, "maxTableAge") or 0
+            own_s = 0
+            if site is source or any(site is accepting for accepting in self.destinations):
+                own_s = await site.chain.view_or_none(site.chain.machine, holder, "maxTableAge") or 0
             # An own table without stake is not replaced because of its age.
             if latest.total_stake or not latest.is_own:
                 yield grade_expiry(where, latest, next_staleness_s, own_s)
@@ -196,7 +216,7 @@ class StakeChecks:
                     yield result
             if (total := latest.total_stake or 0) < self.entry.min_stake:
                 seen = f"The table {where} has {format_shares(total)}, less than `min_stake`."
-                refresh = f" {FIRST_REFRESH_ADVICE}" if self._has_own_tables else ""
+                refresh = f" {FIRST_REFRESH_ADVICE}" if self._has_own_tables and site is source else ""
                 yield fails(seen, advice=MORE_STAKE_ADVICE + refresh)
 
     async def check_concentration(self) -> AsyncIterator[CheckResult]:

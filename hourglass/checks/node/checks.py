@@ -49,7 +49,7 @@ from hourglass.checks.node.resources import (
     Settings,
     open_resources,
 )
-from hourglass.checks.node.tables import check_table_supply
+from hourglass.checks.node.tables import check_handovers, check_table_supply
 from hourglass.checks.results import CheckResult, CheckStatus, passes, unclear, warns
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.monitoring.status_client import fetch_readiness, fetch_status, fetch_warnings
@@ -160,6 +160,7 @@ CHECKS = (
     Check("clock", NETWORK_NODES, check_clock, CheckStatus.WARNS),
     Check("operator set", NETWORK_NODES, check_operator_sets, CheckStatus.FAILS),
     Check("tables", NETWORK_NODES, check_table_supply, CheckStatus.UNKNOWN),
+    Check("handovers", NETWORK_NODES, check_handovers, CheckStatus.UNKNOWN),
     Check("bus", NETWORK_NODES, check_bus_server, CheckStatus.STOPS),
     Check("bus certificate", NETWORK_NODES, check_bus_certificate, CheckStatus.WARNS),
     Check("bus permissions", NETWORK_NODES, check_bus_permissions, CheckStatus.FAILS),

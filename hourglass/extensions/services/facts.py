@@ -176,6 +176,8 @@ class TableUse:
     limits: TableLimits
     is_for_start: bool = False
     """True if only a new execution needs the table."""
+    is_handed_over: bool = False
+    """True on a destination chain of an AVS that keeps its own tables."""
 
 
 @dataclass(frozen=True, slots=True)

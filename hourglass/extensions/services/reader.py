@@ -378,6 +378,7 @@ class _Survey:
                 max_age_s=max_age_s, min_stake=phase.required_stake, needed_s=phase.timeout_s
             )
             uses.append(TableUse(f"Phase {phase.name!r}", table, limits, is_for_start=not phase.dependencies))
+        has_own_tables = any(use.table and use.table.is_own for use in uses)
         for reader, receivers in self.readers:
             chain = reader.window.chain
             for receiver in (each for each in receivers if each.feed or chain.chain_id != source):
@@ -387,7 +388,9 @@ class _Survey:
                     if receiver.feed
                     else (table and table.receiver) or TableLimits()
                 )
-                uses.append(TableUse(f"{receiver.address} on chain {chain.chain_id}", table, limits))
+                subject = f"{receiver.address} on chain {chain.chain_id}"
+                is_handed_over = has_own_tables and chain.chain_id != source
+                uses.append(TableUse(subject, table, limits, is_handed_over=is_handed_over))
         return uses
 
     def compare_receivers(self) -> None:

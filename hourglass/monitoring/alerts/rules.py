@@ -56,7 +56,8 @@ LIST_SLASHES = "Run `hourglass evidence slashes {{ $labels.operator_set }} --net
 LATE_TABLE_ADVICE = (
     "If the AVS keeps its own tables, anyone can refresh a late one with "
     "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. "
-    "Otherwise, report the delay to EigenLayer."
+    "A destination chain then needs a handover, or the owner's reset once its table has expired. With EigenLayer's "
+    "tables, report the delay to EigenLayer."
 )
 SUSPECT_VALUE = (
     "Transaction {{ $labels.transaction }} gave feed {{ $labels.feed }} on chain {{ $labels.chain }} the value "

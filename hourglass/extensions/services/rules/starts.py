@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from hourglass.certificate.table_rule import judge_table
+from hourglass.certificate.table_rule import Remedy, judge_table
 from hourglass.common.amounts import format_gwei
 from hourglass.extensions.costs.loads import CONSUMER_GAS
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER
@@ -129,7 +129,10 @@ def judge_table_use(use: TableUse, start_state: ServiceState) -> Iterator[Servic
     """Yield a problem if a table is rejected, or will expire before its successor is due."""
     state = start_state if use.is_for_start else UNHEALTHY
     if (table := use.table) is None:
-        yield build_problem(state, Reason.TABLE_UNAVAILABLE, f"{use.subject} has no operator table yet.")
+        detail = f"{use.subject} has no operator table yet."
+        yield build_problem(
+            state, Reason.TABLE_UNAVAILABLE, detail, Remedy.RESET.value if use.is_handed_over else ""
+        )
         return
     verdict = judge_table(table, use.limits)
     if not verdict.is_accepted:

@@ -1,0 +1,55 @@
+"""The checks of `hourglass avs check` for a destination chain to which an AVS hands its own tables over."""
+
+from collections.abc import AsyncIterator, Iterator
+
+from hourglass.avs.config import DestinationChain
+from hourglass.avs.deployment import AvsDeployment
+from hourglass.avs.values import format_shares
+from hourglass.chain.tables.stored import HandoverTerms
+from hourglass.checks.handovers import TERMS_ADVICE, DestinationTables
+from hourglass.checks.results import CheckResult, passes, warns
+
+
+async def check_handovers(
+    deployment: AvsDeployment, entry: DestinationChain, number: int
+) -> AsyncIterator[CheckResult]:
+    """Check one operator set's tables on a chain. `StakeChecks.check_tables` reports a missing or expired table."""
+    site = deployment.sites[entry.chain_id]
+    operator_set = deployment.config.operator_set(number)
+    tables = await DestinationTables.read(
+        deployment.source.chain,
+        site.chain,
+        site.verifier(operator_set.curve),
+        deployment.operator_set_id(operator_set),
+    )
+    if tables is None:
+        return
+    yield await tables.check_contents()
+    if late := await tables.check_progress(entry.max_table_age_s if entry.operator_set == number else 0):
+        yield late
+    if mismatch := tables.check_reports(deployment.source.addresses["reports"]):
+        yield mismatch
+    for result in grade_terms(tables.terms, entry.threshold, operator_set.min_stake):
+        yield result
+    yield await tables.check_balance()
+
+
+def grade_terms(terms: HandoverTerms, threshold: int, min_stake: int) -> Iterator[CheckResult]:
+    """Compare a chain's terms with the AVS file's, and state who controls the chain."""
+    if terms.threshold < threshold:
+        yield warns(
+            f"A handover needs only {terms.threshold / 100:g}% of the stake, which undercuts the chain's `threshold` "
+            f"of {threshold / 100:g}%.",
+            advice=TERMS_ADVICE,
+        )
+    if terms.min_stake != min_stake:
+        yield warns(
+            f"The chain accepts tables with at least {format_shares(terms.min_stake)}, but `min_stake` is "
+            f"{format_shares(min_stake)}.",
+            advice=TERMS_ADVICE,
+        )
+    yield passes(
+        f"Operators with {terms.threshold / 100:g}% of the stake, or the chain's timelock after its delay, can install "
+        "a false table. They then control every consumer on this chain, whatever its threshold, and the guardian can "
+        "stop only the guarded ones."
+    )
