@@ -543,18 +543,18 @@ tests:
           - exp_labels: {severity: warning, instance: a, operator_set: 0x01/1}
             exp_annotations:
               summary: "The operator table of set 0x01/1 goes stale in 5h 0m 0s."
-              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
+              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. A destination chain then needs a handover, or the owner's reset once its table has expired. With EigenLayer's tables, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
           - exp_labels: {severity: warning, instance: late, operator_set: 0x01/1}
             exp_annotations:
               summary: "The operator table of set 0x01/1 goes stale in 20h 0m 0s."
-              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
+              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. A destination chain then needs a handover, or the owner's reset once its table has expired. With EigenLayer's tables, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
       - eval_time: 30m
         alertname: HourglassTableOverdue
         exp_alerts:
           - exp_labels: {severity: warning, instance: late, operator_set: 0x01/1}
             exp_annotations:
               summary: "The next operator table of set 0x01/1 is 20m 0s overdue."
-              description: "If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
+              description: "If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. A destination chain then needs a handover, or the owner's reset once its table has expired. With EigenLayer's tables, report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
       - eval_time: 30m
         alertname: HourglassTableRejected
         exp_alerts:

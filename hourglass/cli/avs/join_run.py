@@ -244,7 +244,7 @@ class JoinRun:
             and contracts.bn254_verifier
             and config.chain.reports != contracts.reports
         ):
-            # An invitation alone never changes what an existing agent signs.
+            # An invitation alone never replaces a contract whose reports an agent signs.
             text = (
                 f"The agent must sign handovers to the AVS's destination chains. Set `chain.reports` to "
                 f"{contracts.reports} in {self.home.settings_file}, and restart the agent."
