@@ -124,9 +124,12 @@ class ReportSignatures:
     checks: BatchVerifier
     pace: Callable[[], TimingConfig]
     _collections: dict[ObservationSlot, _SignatureCollection] = field(default_factory=dict)
-    _certificates: BoundedCache[ObservationSlot, CertifiedReport] = field(
+    _certificates: BoundedCache[ObservationSlot, tuple[BasisPoints, CertifiedReport]] = field(
         default_factory=lambda: BoundedCache(MAX_CACHED_CERTIFICATES)
     )
+    """Each certificate with the threshold that it was collected for. All chains share a handover's slot, but each has
+    its own threshold.
+    """
 
     async def certify(
         self, request: AnyReportRequest, table: AnyTable, threshold: BasisPoints
@@ -136,7 +139,9 @@ class ReportSignatures:
         while slot in self._collections:
             await self._collections[slot].finished.wait()
         if slot in self._certificates:
-            return self._certificates[slot]
+            reached, cached = self._certificates[slot]
+            if reached >= threshold:
+                return cached
         collection = self._collections[slot] = _SignatureCollection(request, table, Tally(table, threshold))
         try:
             async with asyncio.timeout(CERTIFY_TIMEOUT_S):
@@ -146,7 +151,7 @@ class ReportSignatures:
         finally:
             del self._collections[slot]
             collection.finished.set()
-        self._certificates[slot] = certified
+        self._certificates[slot] = threshold, certified
         return certified
 
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:

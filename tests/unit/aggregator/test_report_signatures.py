@@ -17,7 +17,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.identifiers import InputsHash, Round
+from hourglass.workflow.identifiers import BasisPoints, InputsHash, Round
 from messages.types import Attestation, Refusal, ReportRequest
 from messages.wire import decode
 
@@ -67,6 +67,17 @@ def test_a_quorums_certificate_holds() -> None:
     assert verify_certificate_for_curve(made.certificate, samples.TABLE, samples.BACKEND) == (770,)
     assert run_simulated(scene.certified, 1) == made, "remembered"
     assert len(scene.asked) == 1
+
+
+def test_a_cached_certificate_is_not_reused_for_a_higher_threshold() -> None:
+    async def certify_for_three_chains() -> list[CertifiedReport]:
+        thresholds = samples.THRESHOLD, BasisPoints(9_000), samples.THRESHOLD
+        return [await scene.signatures.certify(REQUEST, samples.TABLE, threshold) for threshold in thresholds]
+
+    scene = Scene(lambda request: [signed(number) for number in ((2, 4) if request.wanted else (0, 1, 3))])
+    _, strict, lenient = run_simulated(certify_for_three_chains, 1)
+    assert verify_certificate_for_curve(strict.certificate, samples.TABLE, samples.BACKEND) == (1_000,)
+    assert lenient is strict
 
 
 def test_concurrent_identical_requests_share_one_result() -> None:
