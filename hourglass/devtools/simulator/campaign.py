@@ -104,7 +104,7 @@ def replay_command(outcome: SeedResult) -> str:
     return (
         f"hourglass sim --seed {outcome.seed} --operators {plan.operators} --aggregators {plan.aggregators}"
         f" --phases {plan.phases} --faults {kinds} --only {only}"
-        f"{' --other-chain' if plan.other_chain else ''}"
+        f"{' --other-chain' if plan.other_chain else ''}{' --own-tables' if plan.own_tables else ''}"
     )
 
 
@@ -139,6 +139,11 @@ def render_report(plan: Plan, tally: CampaignTotals) -> str:
         f"| stream renewals | {tally.renewals:,} |",
         *(f"| {label} | {count:,} |" for label, count in sorted(tally.scheduled.items())),
         *(f"| {label} | {count:,} |" for label, count in sorted(tally.races.items())),
+        *(f"| {label} | {count:,} |" for label, count in sorted(tally.handovers.items())),
+        *(
+            f"| attack on handovers: {name} | {count:,} |"
+            for name, count in sorted(tally.handover_attacks.items())
+        ),
         f"| simulated time | {tally.virtual_s / 3600:,.1f} h |",
         f"| processor time | {tally.cpu_s:,.0f} s: {tally.phases_per_cpu_s:.0f} phases/s |",
         "",

@@ -17,7 +17,7 @@ from hourglass.cli.common.screen import err, out, print_note
 from hourglass.devtools.simulator.campaign import CampaignTotals, replay_command, run_seeds, shrink_failure
 from hourglass.devtools.simulator.campaign import render_report as page
 from hourglass.devtools.simulator.invariants import EventCounts
-from hourglass.devtools.simulator.plan import FaultKind, Plan
+from hourglass.devtools.simulator.plan import OWN_TABLE_FAULTS, FaultKind, Plan
 from hourglass.devtools.simulator.schedule_invariants import EVENT_STARTS_LABEL, TIMED_STARTS_LABEL
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -52,6 +52,12 @@ def sim(
     other_chain: Annotated[
         bool, typer.Option("--other-chain", help="Also deliver results to a simulated destination chain.")
     ] = False,
+    own_tables: Annotated[
+        bool,
+        typer.Option(
+            "--own-tables", help="Hand the AVS's own tables of two sets over to two destination chains."
+        ),
+    ] = False,
     trace: Annotated[Path | None, typer.Option(help="Write the full event trace to this file.")] = None,
     report: Annotated[Path | None, typer.Option(help="Write a Markdown report to this file.")] = None,
     shrink: Annotated[bool, typer.Option(help="Shrink each failing seed to a minimal set of faults.")] = True,
@@ -71,7 +77,13 @@ def sim(
     if trace is not None and seeds > 1:
         raise typer.BadParameter("--trace works with one seed only: use --seed without --seeds.")
     _check_folders(trace, report)
-    plan = Plan(operators, aggregators, phases, _parse_fault_kinds(faults), other_chain=other_chain)
+    kinds = _parse_fault_kinds(faults)
+    if own_tables and (unsupported := kinds - OWN_TABLE_FAULTS):
+        if faults != ALL:
+            names = ", ".join(sorted(kind.name.lower() for kind in unsupported))
+            raise typer.BadParameter(f"--own-tables cannot inject {names}. Omit those faults.")
+        kinds = OWN_TABLE_FAULTS
+    plan = Plan(operators, aggregators, phases, kinds, other_chain=other_chain, own_tables=own_tables)
     tally = CampaignTotals()
     if seeds == 1:
         with exit_immediately_on_interrupt(), show_progress("Simulating"):
@@ -184,6 +196,10 @@ def _show_tally(output: Format, tally: CampaignTotals) -> None:
 
 
 def _count_fields(counts: EventCounts) -> dict[str, int]:
+    handovers = dict(sorted(counts.handovers.items()))
+    if handovers:
+        handovers["signatures of handovers judged"] = counts.checked_signatures["handover"]
+        handovers["attacks on handovers"] = counts.handover_attacks.total()
     return {
         "phases completed": counts.completed,
         "signed ahead of their start": counts.speculative,
@@ -198,6 +214,7 @@ def _count_fields(counts: EventCounts) -> dict[str, int]:
         "submissions mined": counts.transactions,
         "signatures judged": counts.checked_signatures.total(),
         "moves of the adversary": counts.mutations.total(),
+        **handovers,
     }
 
 

@@ -78,6 +78,8 @@ class SimulatedDestinationChain:
     chain_id: ChainId = DESTINATION_CHAIN_ID
     address: Address = REMOTE_DELIVERIES_ADDRESS
     """The contract's own address."""
+    own_ledger: Ledger | None = None
+    """This chain's ledger, if it has only the tables that were handed over to it."""
 
     def clear_faults(self) -> None:
         """Stop injecting request failures."""
@@ -160,7 +162,7 @@ class SimulatedDestinationChain:
             for number, execution in enumerate(state.executions.values(), start=1)
             for index, phase in execution.phases.items()
             if phase.completed is not None
-            and (execution.workflow_id, index, DESTINATION_CHAIN_ID) in self.ledger.remote_consumers
+            and (execution.workflow_id, index, self.chain_id) in self.ledger.remote_consumers
         }
 
     def _verify_report(self, report: bytes, certificate: bytes) -> tuple[DeliveryKey, bytes]:
@@ -185,11 +187,15 @@ class SimulatedDestinationChain:
         return (WorkflowId(workflow), PhaseIndex(index), number), result
 
     def _table_timestamp(self) -> ReferenceTimestamp:
+        if self.own_ledger is not None:
+            return ReferenceTimestamp(
+                self.own_ledger.latest_block.state.own_verifier.sets[self.operator_set].latest
+            )
         return self.ledger.latest_block.state.tables[self.operator_set][-1].reference_timestamp
 
     def _maybe_fail(self) -> None:
         if self.random.random() < self.failure_rate:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {DESTINATION_CHAIN_ID} did not respond.")
+            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {self.chain_id} did not respond.")
 
 
 @dataclass(slots=True)

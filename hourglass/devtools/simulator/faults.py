@@ -50,6 +50,10 @@ adds twice this number.
 async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
     """Apply a fault, wait for its duration, and remove it."""
     world.trace.record("fault", fault)
+    if world.own_tables is not None and await world.own_tables.inject_fault(
+        fault, world.final_block, lambda: world.on_chain_changed("reorg")
+    ):
+        return
     node = world.nodes[fault.target % len(world.nodes)]
     agent = world.agents[fault.target % len(world.agents)]
     hub, ledger = world.hub, world.ledger
@@ -191,6 +195,8 @@ def clear_faults(world: SimulatedNetwork) -> None:
     world.ledger.code.update(CONSUMER_CODE)
     if world.destination_chain is not None:
         world.destination_chain.clear_faults()
+    if world.own_tables is not None:
+        world.own_tables.clear_faults()
     for node in world.nodes:
         _clear_node_faults(node)
 

@@ -68,6 +68,9 @@ class EventCounts:
     """Counts how the schedules' occurrences and events were handled, by outcome."""
     races: Counter[str] = field(default_factory=Counter)
     """Counts the ticks, alarms and actions that were checked."""
+    handovers: Counter[str] = field(default_factory=Counter)
+    """Counts the changes of an AVS's own tables, and the outcomes of handovers."""
+    handover_attacks: Counter[str] = field(default_factory=Counter)
     checked_signatures: Counter[str] = field(default_factory=Counter)
     mutations: Counter[Mutation] = field(default_factory=Counter)
 

@@ -1,7 +1,7 @@
 """The simulated network: chain, bus and nodes."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from hashlib import sha256, sha384
@@ -23,14 +23,17 @@ from aggregator.extensions.registry import aggregator_extensions
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.calls import Call, CallContract, ExecuteWorkflow, RegisterWorkflow
+from hourglass.certificate.operator_table import Operator
+from hourglass.chain.calls import Call, CallContract, ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.chain.transactions.account import Account
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.devtools.simulator.adversary.actions import ActionRelayer
 from hourglass.devtools.simulator.adversary.aggregator import ByzantineAggregator
 from hourglass.devtools.simulator.adversary.coalition import ByzantineOperator, Coalition, Outgoing
+from hourglass.devtools.simulator.adversary.handovers import HandoverAdversary
 from hourglass.devtools.simulator.adversary.moves import Mutator
 from hourglass.devtools.simulator.adversary.ticks import TickAdversary, attack_admission
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
@@ -61,6 +64,7 @@ from hourglass.devtools.simulator.node import (
 )
 from hourglass.devtools.simulator.node_settings import choose_settings
 from hourglass.devtools.simulator.oracle.money import AggregatorRun
+from hourglass.devtools.simulator.own_tables import SECOND_SET, OwnTables
 from hourglass.devtools.simulator.paid_streams import PAID_STREAM_PROBABILITY, PaidStreams, Script
 from hourglass.devtools.simulator.plan import (
     ECONOMIC_ATTACKS,
@@ -88,6 +92,7 @@ from hourglass.devtools.simulator.workflows import (
     scheduled_workflow,
 )
 from hourglass.devtools.simulator.workloads import STARTS_FOR_S, WATCH_PROBABILITY, Watch, Workloads
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.fee_rules import quote_start
@@ -95,6 +100,7 @@ from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.fakes.chain.meters import MemoryMeters
+from hourglass.testing.fakes.chain.own_verifier import MemoryVerifier
 from hourglass.testing.fakes.chain.report_rules import REPORTS
 from hourglass.testing.fakes.chain.reports import MemoryReports
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
@@ -165,6 +171,9 @@ class SimulatedNetwork:
     """The simulated schedules, or None if schedules are disabled."""
     destination_chain: SimulatedDestinationChain | None = None
     """The destination chain, or None if cross-chain delivery is disabled."""
+    own_tables: OwnTables | None = None
+    """The AVS's own tables and their destination chains, or None if all tables are EigenLayer's."""
+    handover_attacker: HandoverAdversary | None = None
     opponents: EconomicAttackers | None = None
     """The economic attackers, or None if their fault types are disabled."""
     final_block: int = 0
@@ -187,9 +196,7 @@ class SimulatedNetwork:
         ledger = Ledger(machine_settings, tuple(each.address for each in submitters), auto_mine=False)
         weights = generate_stakes(plan, seed)
         byzantine_indexes = choose_byzantine_operators(plan, seed, weights)
-        keys = tuple(_derive_operator_keys(index) for index in range(plan.operators))
-        for operator_set in operator_sets():
-            ledger.publish_table(operator_set, operator_table_rows(operator_set, weights, keys))
+        keys = tuple(_derive_operator_keys(index, plan.own_tables) for index in range(plan.operators))
         disks = [Disk() for _ in keys]
         honest = {each.operator: disks[i] for i, each in enumerate(keys) if i not in byzantine_indexes}
         script = None
@@ -206,6 +213,7 @@ class SimulatedNetwork:
                 {RELAYER.address, *(submitters[index].address for index in byzantine_aggregator_indexes)}
             ),
         )
+        own_tables = _set_up_tables(plan, seed, checker, weights, keys)
         checker.vault.absentees = frozenset(keys[index].operator for index in absent_indexes)
         hub = MemoryHub(seeded_random(seed, "bus"))
         coalition = Coalition(
@@ -221,12 +229,16 @@ class SimulatedNetwork:
         world = cls(
             plan, seed, ledger, hub, Trace(keep_trace), checker, _register_workflows(ledger), coalition
         )
-        if plan.other_chain:
+        world.own_tables = own_tables
+        if plan.other_chain or plan.own_tables:
             on_bn254, _ = operator_sets()
             ledger.remote_consumers = destination_consumers(world.workflows)
             world.destination_chain = SimulatedDestinationChain(
                 ledger, on_bn254, seeded_random(seed, "second chain"), checker
             )
+            if own_tables is not None:
+                own_tables.aggregators = world.aggregators
+                world.destination_chain.own_ledger = own_tables.destinations[0]
         if FaultKind.SCHEDULES in plan.faults:
             world.services = _set_up_schedules(ledger, seed)
             if plan.faults & ECONOMIC_ATTACKS:
@@ -277,6 +289,8 @@ class SimulatedNetwork:
         while True:
             await asyncio.sleep(BLOCK_S)
             self.ledger.mine(max(1, int(self.now) - self.ledger.head.timestamp))
+            if self.own_tables is not None:
+                self.own_tables.mine(int(self.now))
             self.on_chain_changed("block")
 
     @property
@@ -291,6 +305,9 @@ class SimulatedNetwork:
         self.checker.check_new_blocks()
         self.check_resource_bounds()
         self._check_named_aggregators()
+        if self.own_tables is not None:
+            self.trace.record("destinations", *(ledger.head.hash for ledger in self.own_tables.destinations))
+            self.own_tables.check()
         if self.attacker is not None:
             self.attacker.attack()
 
@@ -393,7 +410,7 @@ class SimulatedNetwork:
         name, is_committed = f"agent {index}", _is_committed_to_judge(self.seed, index)
         if is_committed:
             self.checker.oracle.committed.add(keys.operator)
-        shipped = _agent_config(self.destination_chain is not None, is_committed)
+        shipped = _agent_config(self.destination_chain is not None, is_committed, self.plan.own_tables)
         config = choose_settings(shipped, self.plan, self.seed, name)
         adversary = None
         if is_byzantine:
@@ -467,8 +484,14 @@ class SimulatedNetwork:
                 lambda: self.now,
                 report_request=(lambda _: None) if caller is None else caller.build_report_request,
             )
+            self.handover_attacker = self._build_handover_attacker(name, withholds=adversary.withholds)
         else:
             self.checker.ticks.aggregator_confirmations[submitter.address] = config.chain.confirmations
+
+        if self.own_tables is not None:
+            for ledger in self.own_tables.destinations:
+                random = seeded_random(self.seed, f"wire of {name} to {ledger.home.chain_id}")
+                self.own_tables.endpoint_faults[name, ledger.home.chain_id] = EndpointFaults(random)
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             honest_hook = self._honest_outgoing_hook(node, judged=False)
@@ -496,9 +519,16 @@ class SimulatedNetwork:
             async with asyncio.TaskGroup() as group:
                 if adversary is not None:
                     group.create_task(adversary.attack_forever())
+                    if self.handover_attacker is not None:
+                        group.create_task(self.handover_attacker.attack_forever())
                 deliveries = MemoryDeliveries(chain)
                 other_chains = []
-                if self.destination_chain is not None:
+                if self.own_tables is not None:
+                    other_chains = [
+                        self._connect_destination(ledger, node, life, submitter, config.chain, caller)
+                        for ledger in self.own_tables.destinations
+                    ]
+                elif self.destination_chain is not None:
                     send = (caller or self.destination_chain).send
                     sender = SimpleNamespace(chain=self.destination_chain, account=submitter, send=send)
                     other_chains.append(DestinationChain(self.destination_chain, cast("Any", sender)))
@@ -510,6 +540,7 @@ class SimulatedNetwork:
                     renewals=MemoryRenewals(chain) if self.paid_streams else None,
                     meters=MemoryMeters(chain) if self.paid_streams else None,
                     fee_records=fee_records,
+                    verifiers=MemoryVerifier(chain).open_all if self.own_tables else None,
                 )
                 contracts = aggregator_node.Contracts(
                     mailbox=MemoryMailbox(chain), get_execution_number=deliveries.get_execution_number
@@ -527,6 +558,58 @@ class SimulatedNetwork:
                     certified.ended_at = self.now
 
         return self._build_node(name, live, Disk(), is_byzantine)
+
+    def _build_handover_attacker(self, name: str, *, withholds: bool) -> HandoverAdversary | None:
+        if self.own_tables is None or self.destination_chain is None:
+            return None
+        return HandoverAdversary(
+            self.own_tables,
+            self.coalition,
+            self.hub,
+            self.destination_chain,
+            RELAYER,
+            seeded_random(self.seed, f"handovers of {name}"),
+            partial(self._trace_tactic, name),
+            self.checker.counts.handover_attacks,
+            withholds,
+        )
+
+    def _connect_destination(
+        self,
+        ledger: Ledger,
+        node: SimulatedNode,
+        life: NodeRun,
+        submitter: Account,
+        config: ChainConfig,
+        relayer: ByzantineRelayer | None,
+    ) -> DestinationChain:
+        """Connect an aggregator to a chain that has handed-over tables. Only the first such chain has consumers."""
+        remote = self.destination_chain
+        assert remote is not None
+        assert self.own_tables is not None
+        chain_id = ledger.home.chain_id
+        if chain_id != remote.chain_id:
+            remote = replace(remote, chain_id=chain_id, own_ledger=ledger, failure_rate=0.0, delivered={})
+        faults = self.own_tables.endpoint_faults[node.name, chain_id]
+        attacker = self.handover_attacker if node.is_byzantine else None
+        chain = CrashableChain(
+            ledger,
+            endpoints=NodeEndpoints([faults], ledger, config, node.fault_exposure),
+            process=life,
+            own_clock=lambda: self.now + node.clock_ahead_s,
+            call_hook=None if attacker is None else attacker.tamper_with_call,
+        )
+        transactions = TransactionSender.from_config(chain, submitter, config)
+        deliver = (relayer or remote).send
+
+        async def send(call: Call, *cause: Any) -> Receipt:
+            return await (
+                deliver(call) if isinstance(call, DeliverReport) else transactions.send(call, *cause)
+            )
+
+        return DestinationChain(
+            remote, cast("Any", SimpleNamespace(chain=chain, account=submitter, send=send))
+        )
 
     def _build_chain_client(
         self,
@@ -573,6 +656,8 @@ class SimulatedNetwork:
                 self.coalition.record_message(data)
             if self.attacker is not None and not judged:
                 self.attacker.front_run(subject, data)
+            if self.handover_attacker is not None and not judged:
+                self.handover_attacker.record_message(data)
             if self.tick_adversary is not None and judged:
                 self.tick_adversary.on_honest_message(data)
             if self.is_overloaded:
@@ -606,13 +691,43 @@ def operator_sets() -> tuple[OperatorSetId, ...]:
     return OperatorSetId(AVS, BN254_SET), OperatorSetId(AVS, ECDSA_SET)
 
 
+def _bn254_sets(has_own_tables: bool) -> tuple[OperatorSetId, ...]:
+    first, _ = operator_sets()
+    return (first, OperatorSetId(AVS, SECOND_SET)) if has_own_tables else (first,)
+
+
+def _set_up_tables(
+    plan: Plan, seed: int, checker: InvariantChecker, weights: Sequence[int], keys: Sequence[OperatorKeys]
+) -> OwnTables | None:
+    """Give every set its first table. The ECDSA set's are always EigenLayer's."""
+    ledger = checker.ledger
+    tables = None
+    if plan.own_tables:
+        sets = _bn254_sets(has_own_tables=True)
+        tables = OwnTables(
+            ledger,
+            sets,
+            cast("list[Operator]", operator_table_rows(sets[0], weights, keys)),
+            checker.byzantine_operators,
+            ADMIN,
+            derive_account("third party"),
+            seeded_random(seed, "own tables"),
+            checker.counts.handovers,
+        )
+        tables.set_up(checker.report_violation)
+    for operator_set in operator_sets():
+        if tables is None or operator_set not in tables.sets:
+            ledger.publish_table(operator_set, operator_table_rows(operator_set, weights, keys))
+    return tables
+
+
 @cache
-def _derive_operator_keys(index: int) -> OperatorKeys:
-    on_bn254, on_ecdsa = operator_sets()
+def _derive_operator_keys(index: int, has_own_tables: bool = False) -> OperatorKeys:
+    _, on_ecdsa = operator_sets()
     account = derive_account(f"operator {index}")
     return OperatorKeys(
         account if index % 2 else account.address,  # Every second operator keeps its account cold.
-        {on_bn254: derive_bls_key(index)},
+        dict.fromkeys(_bn254_sets(has_own_tables), derive_bls_key(index)),
         {on_ecdsa: derive_account(f"ecdsa {index}")},
     )
 
@@ -656,9 +771,10 @@ def _set_up_economic_attackers(services: SimulatedSchedules, seed: int) -> Econo
 
 
 @cache
-def _agent_config(reports: bool, is_committed: bool) -> AgentConfig:
+def _agent_config(reports: bool, is_committed: bool, has_own_tables: bool = False) -> AgentConfig:
     chain = memory_chain_settings(CHAIN_ID, STATE_MACHINE)
-    settings = agent_settings(chain | ({"reports": str(REPORTS)} if reports else {}), operator_sets())
+    sets = sorted({*operator_sets(), *_bn254_sets(has_own_tables)})
+    settings = agent_settings(chain | ({"reports": str(REPORTS)} if reports else {}), sets)
     return settings.model_copy(update={"committed_to_judge": is_committed})
 
 

@@ -108,6 +108,16 @@ TRANSIENT_FAULTS = frozenset(
 """Fault types that must not prevent a phase from completing, provided that they are brief."""
 ALL = frozenset(FaultKind)
 NONE: frozenset[FaultKind] = frozenset()
+OWN_TABLE_FAULTS = (ALL - ECONOMIC_ATTACKS) - {
+    FaultKind.SCHEDULES,
+    FaultKind.FALSE_START,
+    FaultKind.WORKLOADS,
+    FaultKind.TICK_RACES,
+    FaultKind.BURST,
+    FaultKind.HANDLER_WAVERS,
+    FaultKind.ALL_REPLACED,
+}
+"""The fault types of a plan with own tables. The others add unrelated work, or assume fixed stakes."""
 
 WEIGHTS = (1, 10, 25, 40, 100)
 FAULT_EVERY_S = 4.0
@@ -133,10 +143,14 @@ class Plan:
     """If True, results are also delivered to a destination chain that is intermittently unavailable."""
     settings: tuple[tuple[str, float], ...] = ()
     """Values that a scenario needs instead of the shipped ones, under names such as `agent.chain.confirmations`."""
+    own_tables: bool = False
+    """If True, the AVS keeps the tables of two operator sets, and hands them over to two destination chains."""
 
     def __post_init__(self) -> None:
         if self.operators < 1 or self.aggregators < 1 or self.phases < 1:
             raise ValueError("the numbers of operators, aggregators and phases must each be at least 1")
+        if self.own_tables and not self.faults <= OWN_TABLE_FAULTS:
+            raise ValueError("a plan with own tables supports only the faults in OWN_TABLE_FAULTS")
 
 
 @dataclass(frozen=True, slots=True)

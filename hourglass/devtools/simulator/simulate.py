@@ -16,10 +16,12 @@ import structlog
 
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.devtools.simulator.destination_chain import SimulatedDestinationChain
+from hourglass.devtools.simulator.false_tables import run_false_tables
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
-from hourglass.devtools.simulator.network import ADMIN, BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.network import ADMIN, BLOCK_S, RELAYER, SimulatedNetwork
 from hourglass.devtools.simulator.oracle.vault import COUNTING_S
+from hourglass.devtools.simulator.own_tables import OwnTables
 from hourglass.devtools.simulator.paid_streams import PaidStreams
 from hourglass.devtools.simulator.plan import (
     PERMANENT_FAULTS,
@@ -42,6 +44,10 @@ from hourglass.testing.virtual_time import DeadlockError, VirtualTimeLoop, run_s
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 MIN_FAULT_PERIOD_S = 36.0
+HANDOVER_FAULT_PERIOD_S = 360.0
+"""The least fault period with own tables. A table takes 128 s to be finalized, and must be handed over under faults."""
+HANDOVER_TIMEOUT_S = 900.0
+"""The time limit for every chain to get the latest table. It allows for a backoff of ten minutes, and for finality."""
 EXECUTION_INTERVAL_S = 12.0
 CALM_SHARE = 4
 """Sets the share of executions that start after the heavy faults have ended: one in `CALM_SHARE`. These executions must
@@ -107,7 +113,8 @@ def simulate(
     """
     executions = required_execution_count(plan, seed)
     calm = max(1, executions // CALM_SHARE)
-    storm_s = max(MIN_FAULT_PERIOD_S, (executions - calm) * EXECUTION_INTERVAL_S)
+    least_s = HANDOVER_FAULT_PERIOD_S if plan.own_tables else MIN_FAULT_PERIOD_S
+    storm_s = max(least_s, (executions - calm) * EXECUTION_INTERVAL_S)
     faults = tuple(
         fault for fault in schedule_faults(plan, seed, storm_s) if only is None or fault.number in only
     )
@@ -219,6 +226,8 @@ async def _run(
     await wait_until_delivered(world)
     if world.destination_chain is not None:
         await wait_for_cross_chain_deliveries(world, world.destination_chain)
+    if world.own_tables is not None:
+        await wait_for_handovers(world, world.own_tables)
     if world.paid_streams is not None:
         await check_payments(world, world.paid_streams, calm_since)
     if set(world.running_executions()) - stuck:
@@ -232,6 +241,8 @@ async def _run(
     if world.ledger.latest_block.state.at_cost.pools:
         await run_payouts(world)
     await check_places(world)
+    if world.own_tables is not None and not world.checker.violations:
+        await run_false_tables(world)
 
 
 def _background_jobs(world: SimulatedNetwork) -> Iterator[Coroutine[Any, Any, None]]:
@@ -245,6 +256,8 @@ def _background_jobs(world: SimulatedNetwork) -> Iterator[Coroutine[Any, Any, No
         yield world.keeper.run()
     if world.watch is not None:
         yield world.attack_watch()
+    if world.own_tables is not None:
+        yield world.own_tables.change_tables()
 
 
 async def check_payments(world: SimulatedNetwork, streams: PaidStreams, calm_since: float) -> None:
@@ -336,6 +349,19 @@ async def wait_for_cross_chain_deliveries(world: SimulatedNetwork, second: Simul
         world.checker.report_violation(
             f"The destination chain never received {', '.join(second.undelivered_results())}."
         )
+
+
+async def wait_for_handovers(world: SimulatedNetwork, tables: OwnTables) -> None:
+    """Wait until every destination chain has the latest tables, and count the handovers. Report a timeout."""
+    if not await _wait_while(tables.oracle.find_missing_tables, HANDOVER_TIMEOUT_S):
+        for violation in tables.oracle.find_missing_tables():
+            world.checker.report_violation(violation)
+    byzantine = world.checker.byzantine_aggregators
+    roles = {
+        sender: "the adversary" if sender in byzantine else "honest aggregators"
+        for sender in (*world.ledger.aggregators, RELAYER.address)
+    }
+    tables.counts.update(tables.oracle.count_outcomes(roles))
 
 
 async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:

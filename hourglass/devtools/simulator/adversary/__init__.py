@@ -9,6 +9,7 @@
 | `aggregator`, `operators` | the Byzantine nodes |
 | `ticks` | their choices among valid messages, recipients and timings in a tick, and false signals of load |
 | `actions` | the false actions of a `watch`, and a relayer of its ticks |
+| `handovers` | forged, replayed, reordered and withheld handovers of an AVS's own tables |
 
 New fields and message types are covered automatically. A new kind of signature must be added to
 `Coalition.re_sign_message`. Otherwise the mutated messages would all fail the signature check, and later checks would

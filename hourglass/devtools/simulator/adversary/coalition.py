@@ -28,7 +28,7 @@ from hourglass.certificate.digests import (
 from hourglass.certificate.ecdsa import EcdsaSigner
 from hourglass.certificate.observations import ObservationKey
 from hourglass.certificate.phase_certificates import CertifiedTick, PhaseCertificate, encode_bitmap
-from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
+from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.transactions.account import Account
 from hourglass.devtools.simulator.adversary.keyed import FALSE_VALUES, falsify_keyed_observation
@@ -241,6 +241,15 @@ class Coalition:
                 if quorum_reached(signed, table.total_weights, threshold):
                     found.append(claim)
         return found
+
+    def certifiable_reports(self, threshold: BasisPoints) -> list[Claim]:
+        """List the results' reports and the handovers for which the attacker can build a certificate."""
+        return [
+            claim
+            for key, claims in self._attested.items()
+            if any(claim.slot.kind is ContractKind.REPORT for claim in claims)
+            for claim in self.certifiable_claims(*key, threshold)
+        ]
 
     def build_certificate(self, claim: Claim) -> AnyCertificate | None:
         """Build a certificate from all available signatures, even if they fall short of a quorum. Return None if the

@@ -8,6 +8,7 @@
 | `signatures` | the rules for observations and attestations |
 | `ticks` | the liveness of streams and alarms |
 | `actions` | the signatures, calls and liveness of a `watch` |
+| `handovers` | the signatures of handovers, destination chains' tables, and the audit's alarms |
 
 The oracle has its own implementation of the protocol's rules. If it shared code with the agent, it would also share the
 agent's bugs. An import-linter rule therefore forbids importing the agent's checks.

@@ -18,6 +18,7 @@ from hourglass.chain.tasks.values import TaskHash
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.actions import ActionOracle
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
+from hourglass.devtools.simulator.oracle.handovers import check_handover, is_handover, is_slot_of_handover
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock, timetable_of
 from hourglass.devtools.simulator.oracle.values import (
     AWAITED_DELIVERIES,
@@ -554,6 +555,10 @@ class Oracle:
             head.mined.state, signed.operator, signed.operator_set, signed.reference_timestamp
         ):
             return "the operator is not in the table"
+        if is_handover(signed):
+            return check_handover(signed, head)
+        if is_slot_of_handover(signed, head):
+            return "the slot is that of a handover"
         (report,) = load_contract("Reports").decode_result("reportOf", signed.result)
         destination, (account, *_), _, certified = report
         if expiry := signed.result[len(abi.encode([REPORT_ABI], [report])) :]:
@@ -584,6 +589,8 @@ class Oracle:
 
 def signature_kind(signed: Signed) -> str:
     """Return a label for the kind of signature, for use in counters and violation messages."""
+    if signed.slot.kind is ContractKind.REPORT and isinstance(signed, Attestation) and is_handover(signed):
+        return "handover"
     if signed.slot.kind is not ContractKind.PHASE:
         return str(signed.slot.kind)
     noun = type(signed).__name__.lower()
