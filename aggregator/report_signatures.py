@@ -48,6 +48,8 @@ class CertifiedReport:
 
     report: bytes
     certificate: AnyCertificate
+    threshold: int = 0
+    """The share of the stake, in basis points, for which the signatures were collected."""
 
 
 @dataclass(slots=True)
@@ -138,10 +140,9 @@ class ReportSignatures:
         slot = request.slot
         while slot in self._collections:
             await self._collections[slot].finished.wait()
-        if slot in self._certificates:
-            reached, cached = self._certificates[slot]
-            if reached >= threshold:
-                return cached
+        # All destination chains share a handover's slot, and each has a threshold of its own.
+        if slot in self._certificates and self._certificates[slot].threshold >= threshold:
+            return self._certificates[slot]
         collection = self._collections[slot] = _SignatureCollection(request, table, Tally(table, threshold))
         try:
             async with asyncio.timeout(CERTIFY_TIMEOUT_S):
@@ -211,7 +212,7 @@ class ReportSignatures:
         )
         certified = await self.checks.certify(collection.table, signed_hash, signatures, self.backend)
         if not isinstance(certified, BadSignatures):
-            return CertifiedReport(report, certified)
+            return CertifiedReport(report, certified, collection.tally.threshold)
         collection.invalid_signers.update(certified.operators)
         for operator in certified.operators:
             collection.tally.remove_signature(operator, digest)

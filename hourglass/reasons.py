@@ -249,7 +249,7 @@ class Reason(Enum):
             "Whoever has the keys in that table can forge every result on the destination chain."
         ),
         (
-            "The guardian must run `hourglass guardian stop` for that chain at once. The arbiter can then slash the "
+            "The guardian must run `hourglass guardian stop` on every chain at once. The arbiter can then slash the "
             "signers, and the owner ejects them and resets the chain with `hourglass avs apply`."
         ),
     )

@@ -45,6 +45,8 @@ class HandoverReader:
                 Reason.ENDPOINT_LAGS,
                 f"The head block {verifier.block.number} is older than the finalized block {finalized}.",
             )
+        # It could also be on a live fork, which its own endpoint has not finalized.
+        finalized = min(finalized, await self.chain.finalized_block_number())
         stored = await verifier.read_table(request.operator_set, request.successor)
         successor = None if stored is None else Successor(stored.snapshot, stored.block)
         return HandoverSnapshot(signers, address, successor, finalized, verifier.block.timestamp)

@@ -611,14 +611,14 @@ tests:
           - exp_labels: {severity: critical, instance: "a", chain: "10", operator_set: "0x01/1", block: "7"}
             exp_annotations:
               summary: "Block 7 of chain 10 stored a false operator table for set 0x01/1."
-              description: "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` at once. Then follow the manual's page reference/operator-tables#after-a-false-handover."
+              description: "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` on every chain at once. Then follow the manual's page reference/operator-tables#after-a-false-handover."
       - eval_time: 0m
         alertname: HourglassQuorumSignedFalseTable
         exp_alerts:
           - exp_labels: {severity: critical, instance: "a", chain: "10", operator_set: "0x01/1", reason: "table_false"}
             exp_annotations:
               summary: "A quorum of set 0x01/1 has signed a false operator table for chain 10."
-              description: "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` at once, unless this node's own RPC endpoint is wrong."
+              description: "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` on every chain at once, unless this node's own RPC endpoint is wrong."
       - eval_time: 6m
         alertname: HourglassDestinationVerifierBalanceLow
         exp_alerts:
@@ -655,7 +655,7 @@ tests:
           - exp_labels: {severity: warning, instance: "a", chain: "10", operator_set: "0x01/1"}
             exp_annotations:
               summary: "Chain 10 has lacked the next operator table of set 0x01/1 for 2h 10m 0s."
-              description: "Work there stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that table's stake must run their agents, including operators that have left. If they will not, the owner must reset the chain with `hourglass avs apply`, which takes the timelock's delay."
+              description: "New streams cannot act there, and all work stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that table's stake must run their agents and be on the bus, including operators that have left. If they will not, the owner must reset the chain with `hourglass avs apply`, which takes the timelock's delay."
 
   - name: a chain that stands still, events that are not followed, a bus that takes nothing, a second signature refused
     interval: 1m

@@ -75,6 +75,7 @@ class EvmChain(ContractCalls):
         self.is_destination_verifier = state.is_destination_verifier
 
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
+        self.agreed_head = events.agreed_head
         self.block_by_hash = events.block_by_hash
         self.recent_block = events.recent_block
         self.finalized_block_number = events.finalized_block_number

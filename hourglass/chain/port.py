@@ -220,6 +220,10 @@ class Chain(ChainState, Protocol):
         """Return a reader for another state machine on the same chain."""
         ...
 
+    async def agreed_head(self) -> Block:
+        """Return the head block. With `chain.quorum`, no single endpoint chooses it, and the quorum has its state."""
+        ...
+
     async def finalized_block_number(self) -> BlockNumber:
         """Return the number of the latest finalized block.
 

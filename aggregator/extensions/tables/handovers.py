@@ -45,10 +45,20 @@ class DestinationSet:
     """The timestamp of the stake chain's oldest table that is later than the destination's latest."""
     failure: Reason | None = None
     """The latest obstacle to a handover."""
+    falsely_signed_under: ReferenceTimestamp | None = None
+    """The destination's latest table, if a quorum of it has signed a false successor, which anyone can send."""
+    dead_ends: set[ReferenceTimestamp] = field(default_factory=set)
+    """Missing tables that are skipped, because their own operators did not sign the next one."""
     due: "DueHandover | None" = None
     funded_handovers: int | None = None
     """How often the destination's verifier could reimburse this set's handover. None until the chain has a table."""
     funds_read_at: float = -inf
+
+    @property
+    def failures(self) -> set[Reason]:
+        """The reasons to report. A false signature is not replaced by a later error."""
+        lasting = None if self.falsely_signed_under is None else Reason.TABLE_FALSE
+        return {reason for reason in (self.failure, lasting) if reason is not None}
 
 
 @dataclass(slots=True, eq=False)
@@ -60,6 +70,8 @@ class DueHandover:
     successor: StoredTable
     terms: HandoverTerms
     progress: RetryState
+    following: StoredTable | None = None
+    """The finalized table that would be due after `successor`."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -118,6 +130,8 @@ class HandoverWork(Work[DueHandover]):
         latest = await destination.read_latest_timestamp(operator_set)
         if tracked.due is not None and tracked.due.signed_under != latest:
             tracked.due = None
+        if tracked.falsely_signed_under != latest:
+            tracked.falsely_signed_under = None
         if not latest:
             # The owner has not seeded this chain with the set.
             tracked.missing_since = None
@@ -145,19 +159,28 @@ class HandoverWork(Work[DueHandover]):
         terms: HandoverTerms,
     ) -> None:
         """Make the oldest table that the chain would accept due, once it is finalized. Raises ChainError."""
-        successor = next((table for table in missing if table.total_weight >= terms.min_stake), None)
-        due = tracked.due
-        if due is not None and (due.successor, due.terms) == (successor, terms):
-            return
-        tracked.due = None
-        if successor is None:
+        tracked.dead_ends &= {table.timestamp for table in missing}
+        acceptable = [
+            table
+            for table in missing
+            if table.total_weight >= terms.min_stake and table.timestamp not in tracked.dead_ends
+        ]
+        if not acceptable:
+            tracked.due = None
+            tracked.dead_ends.clear()
             raise ChainError(
                 Reason.REQUIRED_STAKE_NOT_MET,
                 f"The new table has {missing[-1].total_weight:,} shares, but the chain requires {terms.min_stake:,}.",
             )
-        if successor.block <= await self.source.finalized_block_number():
-            tracked.due = DueHandover(tracked, latest, successor, terms, RetryState(self.now, RETRY_POLICY))
+        finalized = await self.source.finalized_block_number()
+        final = [table for table in acceptable if table.block <= finalized]
+        if not final:
+            tracked.due = None
+            return
+        if tracked.due is None or (tracked.due.successor, tracked.due.terms) != (final[0], terms):
+            tracked.due = DueHandover(tracked, latest, final[0], terms, RetryState(self.now, RETRY_POLICY))
             tracked.failure = None
+        tracked.due.following = final[1] if len(final) > 1 else None
 
     async def _read_funds(self, tracked: DestinationSet, destination: VerifierAtBlock, latest: int) -> None:
         if self.now < tracked.funds_read_at + refresh_rule.POLLS_PER_SURVEY * self.poll_s:
@@ -191,7 +214,11 @@ class HandoverWork(Work[DueHandover]):
             await self._assess(tracked)
             if tracked.due is not item:
                 return
-            certificate = await self._certify(item)
+            certificate = await self._certify(item, item.signed_under, item.successor)
+            if await self._is_dead_end(item):
+                tracked.dead_ends.add(item.successor.timestamp)
+                await self._assess(tracked)
+                return
             if self.stopping.is_set():
                 return
             snapshot = item.successor.snapshot
@@ -207,20 +234,39 @@ class HandoverWork(Work[DueHandover]):
         self._record_receipt(item, receipt)
         await self._poll(tracked)
 
-    async def _certify(self, item: DueHandover) -> bytes:
-        """Return the encoded certificate of the table that this node has read. Raises ChainError."""
+    async def _is_dead_end(self, item: DueHandover) -> bool:
+        """Return True if the new table's operators do not sign the next one, so that the chain would be stranded."""
+        if item.following is None:
+            return False
+        try:
+            await self._certify(item, item.successor.timestamp, item.following)
+        except ChainError as error:
+            if error.reason is not Reason.QUORUM_NOT_REACHED:
+                raise
+            log.warning("a table is skipped, because its operators do not sign", **self.log_fields(item))
+            return True
+        return False
+
+    async def _certify(
+        self, item: DueHandover, signed_under: ReferenceTimestamp, table: StoredTable
+    ) -> bytes:
+        """Return the encoded certificate of a table that this node has read. Raises ChainError."""
         operator_set = item.tracked.operator_set
-        timestamp = item.successor.timestamp
-        identifier = handover_id(item.tracked.verifier, operator_set, timestamp)
-        slot = report_slot(self.source.chain_id, item.terms.reports, identifier, item.signed_under)
-        request = HandoverRequest(slot, operator_set, timestamp, (), self.turns.me)
-        signers = await self.source.operator_table(operator_set, item.signed_under)
+        identifier = handover_id(item.tracked.verifier, operator_set, table.timestamp)
+        slot = report_slot(self.source.chain_id, item.terms.reports, identifier, signed_under)
+        request = HandoverRequest(slot, operator_set, table.timestamp, (), self.turns.me)
+        signers = await self.source.operator_table(operator_set, signed_under)
         certified = await self.signatures.certify(request, signers, item.terms.threshold)
-        if certified.report != item.successor.snapshot:
-            raise ChainError(
-                Reason.TABLE_FALSE, f"A quorum has signed other contents for the table at {timestamp}."
-            )
-        return certified.certificate.encode()
+        certificate = certified.certificate.encode()
+        if certified.report == table.snapshot:
+            return certificate
+        if item.tracked.falsely_signed_under is None:
+            evidence = {"snapshot": certified.report.hex(), "certificate": certificate.hex()}
+            log.error("a quorum has signed a false table", **evidence, **self.log_fields(item))
+        item.tracked.falsely_signed_under = item.signed_under
+        raise ChainError(
+            Reason.TABLE_FALSE, f"A quorum has signed other contents for the table at {table.timestamp}."
+        )
 
     def _record_receipt(self, item: DueHandover, receipt: Receipt) -> None:
         log.info("handed a table over", gas_used=receipt.gas_used, **self.log_fields(item))

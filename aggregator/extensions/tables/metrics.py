@@ -67,7 +67,7 @@ HANDOVER_UNPAID = define_metric(
 FALSE_TABLE = define_metric(
     "false_tables",
     GAUGE,
-    "1 if a destination chain has a valid table that differs from the stake chain's. `block` stored the latest one.",
+    "1 if a destination chain has had a table that differs from the stake chain's. `block` stored the latest one.",
     "chain",
     "operator_set",
     "block",
@@ -115,11 +115,7 @@ def destination_metric_families(
         }
     )
     yield HANDOVER_FAILING.with_samples(
-        {
-            (*labels, tracked.failure.code): 1
-            for labels, tracked in sets.items()
-            if tracked.failure is not None
-        }
+        {(*labels, reason.code): 1 for labels, tracked in sets.items() for reason in tracked.failures}
     )
     yield HANDOVERS_FUNDED.with_samples(
         {

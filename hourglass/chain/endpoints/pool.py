@@ -33,6 +33,7 @@ from hourglass.chain.endpoints.agreement import (
     tally_votes,
     with_median_fees,
 )
+from hourglass.chain.endpoints.head_votes import is_head_voted_on
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.pacing import Pacer
 from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, is_already_known, mentions
@@ -203,7 +204,7 @@ class EndpointPool:
                 return await self._quorum_finalized_block(parameters)
             case "eth_getBlockByNumber", ("latest", *_):
                 await self._compare_heads()
-                if self.votes_on_head and self.quorum > 1:
+                if (self.votes_on_head or is_head_voted_on.get()) and self.quorum > 1:
                     return await self._quorum_head(parameters[1:])
                 return await self._request_with_failover(method, parameters)
             case "eth_getLogs", ({"toBlock": block} | {"blockHash": block},):

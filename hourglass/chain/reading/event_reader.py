@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.decoding import may_have_events
+from hourglass.chain.endpoints.head_votes import voting_on_head
 from hourglass.chain.endpoints.lag import BlockDelayTracker
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.loop_time import loop_time
@@ -75,6 +76,13 @@ class EventReader:
     async def head(self) -> Block:
         """Return the endpoint's head block. Concurrent callers share one request."""
         return self.calls.followed.head or await self._head_reads.read(None, self._read_head)
+
+    async def agreed_head(self) -> Block:
+        """Return the highest block that the endpoint quorum shares. It is never taken from another caller's read."""
+        with voting_on_head():
+            return await self.calls.request_decoded(
+                decoding.decode_block, "eth_getBlockByNumber", "latest", False
+            )
 
     async def _read_head(self) -> Block:
         newest = await self.calls.request_decoded(

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.port import Block, ChainState
+from hourglass.chain.port import Block, Chain, ChainState
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.own import BN254_VERIFIER
 from hourglass.errors import ChainError, RevertedError
@@ -71,9 +71,9 @@ class VerifierAtBlock:
     block: Block
 
     @classmethod
-    async def at_head(cls, chain: ChainState, address: Address) -> "VerifierAtBlock":
-        """Return the verifier at the endpoint's head block."""
-        return cls(chain, address, await chain.head())
+    async def at_head(cls, chain: Chain, address: Address) -> "VerifierAtBlock":
+        """Return the verifier at the head block that the endpoint quorum shares."""
+        return cls(chain, address, await chain.agreed_head())
 
     async def read_latest_timestamp(self, operator_set: OperatorSetId) -> ReferenceTimestamp:
         """Return the timestamp of the set's latest table, or 0 if it has none or the verifier is not deployed."""

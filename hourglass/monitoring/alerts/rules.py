@@ -330,7 +330,7 @@ RULES = (
         "Block {{ $labels.block }} of chain {{ $labels.chain }} stored a false operator table for set "
         "{{ $labels.operator_set }}.",
         "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` "
-        "at once. Then follow the manual's page reference/operator-tables#after-a-false-handover.",
+        "on every chain at once. Then follow the manual's page reference/operator-tables#after-a-false-handover.",
         shows_cause=False,
     ),
     Rule(
@@ -339,8 +339,8 @@ RULES = (
         0,
         AlertSeverity.CRITICAL,
         "A quorum of set {{ $labels.operator_set }} has signed a false operator table for chain {{ $labels.chain }}.",
-        "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` at once, unless "
-        "this node's own RPC endpoint is wrong.",
+        "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` on every chain at "
+        "once, unless this node's own RPC endpoint is wrong.",
         shows_cause=False,
     ),
     Rule(
@@ -361,9 +361,10 @@ RULES = (
         AlertSeverity.WARNING,
         "Chain {{ $labels.chain }} has lacked the next operator table of set {{ $labels.operator_set }} for "
         "{{ $value | humanizeDuration }}.",
-        "Work there stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that "
-        "table's stake must run their agents, including operators that have left. If they will not, the owner must "
-        "reset the chain with `hourglass avs apply`, which takes the timelock's delay.",
+        "New streams cannot act there, and all work stops when its latest table is 10 days old. `hourglass avs check` "
+        "shows when. Two thirds of that table's stake must run their agents and be on the bus, including operators "
+        "that have left. If they will not, the owner must reset the chain with `hourglass avs apply`, which takes the "
+        "timelock's delay.",
         shows_cause=False,
     ),
     Rule(

@@ -148,12 +148,12 @@ class HandoverChains:
                 yield node
 
     @asynccontextmanager
-    async def run_aggregator(self):
-        """Yield the handover job, the audit and a function that returns the samples of a metric."""
+    async def run_aggregator(self, **endpoints):
+        """Yield a `RunningAggregator`. The arguments replace settings of the destination chain."""
         config = aggregator_settings(self.settings, console=None)
         # The test's chain has no `RemoteDeliveries`, which no table depends on.
         remote = ChainConfig(
-            rpc_url=self.destination.anvil.rpc_url,
+            **{"rpc_url": self.destination.anvil.rpc_url} | endpoints,
             chain_id=DESTINATION_ID,
             state_machine=str(REPORTS),
             poll_interval_s=0.1,

@@ -46,6 +46,7 @@ class Scene:
     """An operator's chain, signer and bus."""
 
     final: int = STORED_IN
+    final_later: int | None = None
     head_number: int = STORED_IN + 64
     now: int = SUCCESSOR + 1_000
     is_own: bool = True
@@ -73,9 +74,11 @@ class Scene:
         return self.is_own
 
     async def finalized_block_number(self):
-        return self.final
+        final = self.final
+        self.final = self.final_later or final
+        return final
 
-    async def head(self):
+    async def agreed_head(self):
         return Block(self.head_number, b"head", b"", self.now)
 
     def clock(self):
@@ -128,6 +131,7 @@ async def test_the_verifiers_snapshot_is_signed_under_the_earlier_table(now):
 CHAINS = {
     "the block is not finalized": ({"final": STORED_IN - 1}, Reason.TABLE_NOT_FINAL),
     "the head is behind the finalized block": ({"final": STORED_IN + 65}, Reason.ENDPOINT_LAGS),
+    "the endpoint fails over to a fork": ({"final_later": STORED_IN - 1}, Reason.TABLE_NOT_FINAL),
     "the endpoint is stuck": ({"lags": True}, Reason.ENDPOINT_LAGS),
     "the signers' table has expired": (
         {"now": samples.TIMESTAMP + OWN_TABLE_LIFETIME_S + 1},

@@ -155,6 +155,10 @@ class MemoryChain(MockStateReads):
         found = self._visible_block(number)
         return None if found is None else found.header
 
+    async def agreed_head(self) -> Block:
+        """Return the visible head, because the fake is one endpoint."""
+        return await self.head()
+
     async def finalized_block_number(self) -> BlockNumber:
         """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
         await self.before("finalized")

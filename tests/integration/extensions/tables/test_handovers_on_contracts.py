@@ -9,6 +9,7 @@ from support.chain.handover_chains import (
     start_handover_chains,
 )
 from support.chain.own_verifiers import REPORTS, build_table, certify_by
+from support.servers.faulty_endpoint import faulty_endpoint
 from support.waiting import eventually
 
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
@@ -172,6 +173,91 @@ async def test_an_aggregator_does_not_relay_a_table_that_it_has_not_read(chains,
     table = await chains.refresh()
     false = encode_snapshot(await rebuild(chains, table.timestamp, [FORGER]))
     monkeypatch.setattr("agent.rules.handovers.HandoverSnapshot.report_for", lambda *_: false)
-    async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
+    async with (
+        faulty_endpoint(chains.destination.anvil.rpc_url) as endpoint,
+        chains.run_agents(*FOUNDERS),
+        chains.run_aggregator(rpc_url=endpoint.url) as aggregator,
+    ):
         assert await eventually(aggregator.failures) == {"table_false"}
+        endpoint.returns_502 = True
+        await eventually(lambda: "chain_unreachable" in aggregator.failures())
+        assert "table_false" in aggregator.failures()
     assert not await chains.has(table)
+
+
+async def test_a_false_table_pages_although_it_expired_before_the_next_poll(chains):
+    first = await chains.latest(chains.destination)
+    true = await chains.refresh(OWN_TABLE_LIFETIME_S - 600)
+    false = await forge(chains, first.timestamp + 1)
+    await hand_over(chains, false, [FORGER], true.snapshot)
+    await chains.pass_time(3_600)
+    async with chains.run_aggregator() as aggregator:
+        await eventually(lambda: aggregator.samples("false_tables"))
+
+
+async def test_a_false_handover_just_before_a_reset_pages(chains):
+    true = await chains.refresh()
+    async with (
+        faulty_endpoint(chains.destination.anvil.rpc_url) as endpoint,
+        chains.run_aggregator(rpc_url=endpoint.url) as aggregator,
+    ):
+        await eventually(lambda: aggregator.job("audit of tables")._audited_blocks)
+        endpoint.returns_502 = True
+        await forge(chains, true.timestamp - 1)
+        await chains.reset(true.snapshot)
+        endpoint.returns_502 = False
+        await eventually(lambda: aggregator.samples("false_tables"))
+
+
+async def test_an_endpoint_that_falls_behind_does_not_end_the_page(chains):
+    await forge(chains, (await chains.refresh()).timestamp - 1)
+    async with (
+        faulty_endpoint(chains.destination.anvil.rpc_url) as endpoint,
+        chains.run_aggregator(rpc_url=endpoint.url) as aggregator,
+    ):
+        await eventually(lambda: aggregator.samples("false_tables"))
+        endpoint.lag = 1
+        await eventually(lambda: aggregator.job("audit of tables").gap_s > 1)
+        assert aggregator.samples("false_tables")
+
+
+async def test_a_quorum_of_endpoints_works_while_one_is_a_block_behind(chains):
+    await forge(chains, (await chains.refresh()).timestamp - 1)
+    await chains.finalize()
+    async with faulty_endpoint(chains.destination.anvil.rpc_url) as slow:
+        slow.lag = 1
+        async with chains.run_aggregator(fallback_rpc_urls=(slow.url,), quorum=2) as aggregator:
+            await eventually(lambda: aggregator.samples("false_tables"), details=aggregator.failures)
+
+
+async def test_one_wrong_endpoint_of_three_does_not_blind_the_audit(chains):
+    anvil = chains.destination.anvil
+    true = await chains.refresh()
+    before = await anvil.request("eth_getBlockByNumber", "latest", False)
+    await forge(chains, true.timestamp - 1)
+    after = await anvil.request("eth_getBlockByNumber", "latest", False)
+    async with faulty_endpoint(anvil.rpc_url) as wrong, faulty_endpoint(anvil.rpc_url) as third:
+        wrong.replacements = {after["hash"]: before["hash"]}
+        endpoints = {"rpc_url": wrong.url, "fallback_rpc_urls": (anvil.rpc_url, third.url), "quorum": 2}
+        async with chains.run_aggregator(**endpoints) as aggregator:
+            await eventually(lambda: aggregator.samples("false_tables"))
+
+
+async def test_a_higher_threshold_gets_a_certificate_of_its_own(chains):
+    first = await chains.latest(chains.source)
+    table = await chains.refresh()
+    async with chains.run_agents(*FOUNDERS[:2]), chains.run_aggregator() as aggregator:
+        await eventually(lambda: chains.has(table))
+        async with chains.run_agents(FOUNDERS[2]):
+            await chains.destination.send("reset", chains.key, first.snapshot, (REPORTS, 7_500, 1))
+            await eventually(lambda: chains.has(table), details=aggregator.failures)
+
+
+async def test_a_table_whose_operators_do_not_sign_is_skipped_if_a_later_one_is_final(chains):
+    await chains.join(*OPERATORS[3:])
+    dead_end = await chains.refresh(12)
+    await chains.leave(*OPERATORS[3:])
+    table = await chains.refresh(12)
+    async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
+        await eventually(lambda: chains.has(table), details=aggregator.failures)
+    assert not await chains.has(dead_end)
