@@ -233,7 +233,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Block {{ $labels.block }} of chain {{ $labels.chain }} stored a false operator table for set {{ $labels.operator_set }}."
-          description: "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` at once. Then follow the manual's page reference/operator-tables#after-a-false-handover."
+          description: "Whoever has its keys can forge every result on that chain. The guardian must run `hourglass guardian stop` on every chain at once. Then follow the manual's page reference/operator-tables#after-a-false-handover."
 
       - alert: HourglassQuorumSignedFalseTable
         expr: >-
@@ -241,7 +241,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A quorum of set {{ $labels.operator_set }} has signed a false operator table for chain {{ $labels.chain }}."
-          description: "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` at once, unless this node's own RPC endpoint is wrong."
+          description: "This node did not send it, but anyone can. The guardian must run `hourglass guardian stop` on every chain at once, unless this node's own RPC endpoint is wrong."
 
       - alert: HourglassTableAuditIncomplete
         expr: >-
@@ -258,7 +258,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Chain {{ $labels.chain }} has lacked the next operator table of set {{ $labels.operator_set }} for {{ $value | humanizeDuration }}."
-          description: "Work there stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that table's stake must run their agents, including operators that have left. If they will not, the owner must reset the chain with `hourglass avs apply`, which takes the timelock's delay."
+          description: "New streams cannot act there, and all work stops when its latest table is 10 days old. `hourglass avs check` shows when. Two thirds of that table's stake must run their agents and be on the bus, including operators that have left. If they will not, the owner must reset the chain with `hourglass avs apply`, which takes the timelock's delay."
 
       - alert: HourglassHandoverFails
         expr: >-
