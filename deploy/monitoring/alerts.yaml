@@ -189,7 +189,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The next operator table of set {{ $labels.operator_set }} is {{ $value | humanizeDuration }} overdue."
-          description: "If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
+          description: "If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. A destination chain then needs a handover, or the owner's reset once its table has expired. With EigenLayer's tables, report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
 
       - alert: HourglassTableGoingStale
         expr: >-
@@ -198,7 +198,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The operator table of set {{ $labels.operator_set }} goes stale in {{ $value | humanizeDuration }}."
-          description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
+          description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. A destination chain then needs a handover, or the owner's reset once its table has expired. With EigenLayer's tables, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
 
       - alert: HourglassTableRejected
         expr: >-
