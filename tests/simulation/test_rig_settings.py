@@ -94,6 +94,7 @@ RIGS = {
 RIGS_ON_ANVIL = {
     "hourglass/testing/life/machines.py",
     "hourglass/devtools/bench/rpc.py",
+    "tests/support/chain/handover_chains.py",
     "tests/support/providers/template_runs.py",
 }
 
