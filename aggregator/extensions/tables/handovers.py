@@ -8,6 +8,7 @@ verifier accepts each handover once, which makes restarts, reorgs and other send
 
 import asyncio
 from collections.abc import Coroutine, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any
@@ -41,6 +42,8 @@ class DestinationSet:
 
     operator_set: OperatorSetId
     verifier: Address
+    latest: int = 0
+    """The timestamp of the destination's latest table at the last successful read, or 0."""
     missing_since: ReferenceTimestamp | None = None
     """The timestamp of the stake chain's oldest table that is later than the destination's latest."""
     failure: Reason | None = None
@@ -122,12 +125,17 @@ class HandoverWork(Work[DueHandover]):
                     "no table can be handed over", reason=error.reason.code, detail=error.detail, **fields
                 )
             tracked.failure = error.reason
+            # The destination's table expires during an outage too, so a late handover must still raise its alert.
+            if tracked.latest and tracked.missing_since is None:
+                with suppress(ChainError):
+                    await self._read_missing(tracked, tracked.latest)
 
     async def _assess(self, tracked: DestinationSet) -> None:
         """Update `tracked` from both chains. Raises ChainError, also if no handover could succeed."""
         operator_set = tracked.operator_set
         destination = await VerifierAtBlock.at_head(self.destination, tracked.verifier)
         latest = await destination.read_latest_timestamp(operator_set)
+        tracked.latest = latest
         if tracked.due is not None and tracked.due.signed_under != latest:
             tracked.due = None
         if tracked.falsely_signed_under != latest:
@@ -143,13 +151,17 @@ class HandoverWork(Work[DueHandover]):
                 Reason.DESTINATION_FROZEN, f"The chain's latest table, at {latest}, has expired."
             )
         await self._read_funds(tracked, destination, latest)
-        source = await VerifierAtBlock.at_head(self.source, tracked.verifier)
-        missing = await source.read_tables_after(operator_set, latest)
-        tracked.missing_since = missing[0].timestamp if missing else None
-        if missing:
+        if missing := await self._read_missing(tracked, latest):
             await self._choose_successor(tracked, latest, missing, await destination.read_terms(operator_set))
         if tracked.due is None:
             tracked.failure = None
+
+    async def _read_missing(self, tracked: DestinationSet, latest: int) -> list[StoredTable]:
+        """Return the stake chain's later tables, and update `missing_since`. Raises ChainError."""
+        source = await VerifierAtBlock.at_head(self.source, tracked.verifier)
+        missing = await source.read_tables_after(tracked.operator_set, latest)
+        tracked.missing_since = missing[0].timestamp if missing else None
+        return missing
 
     async def _choose_successor(
         self,

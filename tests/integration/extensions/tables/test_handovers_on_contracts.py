@@ -1,5 +1,7 @@
 """Production nodes hand tables over to the real verifier of a second chain, and notice every false one."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 from support.chain.handover_chains import (
     AGGREGATOR,
@@ -14,6 +16,8 @@ from support.waiting import eventually
 
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.own import encode_snapshot
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
 
 pytestmark = pytest.mark.processes
 
@@ -104,6 +108,17 @@ async def test_when_over_a_third_leaves_the_handover_waits_for_their_agents(chai
         assert not await chains.has(table)
         async with chains.run_agents(FOUNDERS[0]):
             await eventually(lambda: chains.has(table))
+
+
+async def test_a_table_is_reported_as_due_while_the_destination_is_unreachable(chains, monkeypatch):
+    async with chains.run_aggregator() as aggregator:
+        await eventually(lambda: aggregator.samples("verifier_funded_handovers"))
+        failing = AsyncMock(side_effect=ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 503"))
+        monkeypatch.setattr(aggregator.job("handovers").destination, "head", failing)
+        assert await eventually(aggregator.failures) == {"chain_unreachable"}
+        table = await chains.refresh()
+        (due,) = await eventually(lambda: aggregator.samples("handover_due_timestamp_seconds"))
+        assert due.value == table.timestamp
 
 
 async def test_a_table_below_the_minimum_stake_is_skipped(chains):
