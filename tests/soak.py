@@ -46,6 +46,7 @@ STEPS: dict[str, tuple[str, ...]] = {
     "kubelet": (PYTHON, "-m", "kubelet", "-v"),
     "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
     "lives": (PYTHON, "-m", "life", "--seeds", os.environ.get("LIVES", "1")),
+    "two-chains": (PYTHON, "-m", "life", "two-chains", "--seeds", os.environ.get("LIVES", "1")),
     "outages": (PYTHON, "-m", "outages", "--seed", "1", "--cases", os.environ.get("OUTAGES", "500")),
     # A tick of every second makes this stream six times as costly as the template's other one.
     "markets": (PYTHON, "-m", "life", "markets", "--days", "20"),

@@ -1,6 +1,7 @@
 """Opens an aggregator's contract clients, and builds its extensions on them."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -21,8 +22,12 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.tables.refreshing import OwnVerifier, open_own_verifiers
 from hourglass.chain.tasks.mailbox import open_mailbox
+from hourglass.chain.transactions.account import SigningAccount, open_account
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.guards import find_guard
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.fees.earlier.meter import EvmMeters
 from hourglass.extensions.schedules.contracts.client import open_schedules
@@ -33,6 +38,30 @@ from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import Address
 
 MACHINE_VIEWS = "aggregators", "verifier", "ecdsaVerifier", "maxTableAge", "feeVault", "startBlock"
+
+
+@asynccontextmanager
+async def open_destination_chains(
+    config: AggregatorConfig, account: SigningAccount
+) -> AsyncIterator[tuple[DestinationChain, ...]]:
+    """Open the configured destination chains. They do not have to be reachable yet."""
+    async with AsyncExitStack() as stack:
+        destinations = []
+        for destination in config.chains:
+            settings = destination.to_chain_config()
+            deliveries = await stack.enter_async_context(open_remote_deliveries(settings))
+            paying_account = account if destination.key is None else await open_account(destination.key)
+            # Reserve at least half of the budget for executions that workflow creators started.
+            unsponsored_budget = min(
+                config.strangers_ether_per_day or destination.budget_ether_per_day,
+                destination.budget_ether_per_day / 2,
+            )
+            sender = TransactionSender.from_config(
+                deliveries.chain, paying_account, settings, unsponsored_budget
+            )
+            reimbursements = Reimbursements(deliveries.chain, paying_account.address)
+            destinations.append(DestinationChain(deliveries, sender, reimbursements))
+        yield tuple(destinations)
 
 
 async def open_contracts(

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.operations.project.templates import templates
-from life.launch import CLAIMS
+from life.launch import CLAIMS, TWO_CHAINS
 from life.real.old_faults import OLD_FAULTS
 from life.real.running import run_life
 from life.real.services import SERVICES
@@ -28,6 +28,7 @@ COLUMNS = (
     *("lives", "stories", "faults", "due", "on time", "held up", "retried"),
     *("failed", "late", "unannounced", "false alerts", "wrong bill", "unpaid"),
     *("transactions", "reverted", "top-ups", "payouts", "paid gwei", "old pools", "old gwei", "refreshes"),
+    *("handovers", "late handovers", "false tables"),
     *("simulated s", "CPU s"),
 )
 
@@ -69,6 +70,8 @@ def main() -> int:
     options = parser.parse_args()
     if unknown := set(options.templates) - SERVICES.keys():
         parser.error(f"there is no template {min(unknown)}; choose from {', '.join(SERVICES)}")
+    if TWO_CHAINS in options.templates and options.tables != "own":
+        parser.error(f"{TWO_CHAINS} hands over the AVS's own tables, so it needs `--tables own`")
     TRACES.mkdir(parents=True, exist_ok=True)
     totals, has_faults = (
         {template: Counter() for template in options.templates or (*templates(), CLAIMS)},

@@ -42,6 +42,8 @@ UNTIL_KEEPER = "until-keeper"
 """The keeper template from before `watch`, as existing projects have it."""
 CLAIMS = "claims"
 """The first example of the manual's page on conditions."""
+TWO_CHAINS = "two-chains"
+"""A service whose calls act on a destination chain."""
 CLAIMS_PAGE = Path(__file__).parents[2] / "docs/developers/conditions.md"
 CLAIMS_SETTINGS = """
 rules: 2

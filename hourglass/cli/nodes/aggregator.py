@@ -1,7 +1,5 @@
 """`hourglass aggregator`: run an aggregator node."""
 
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -9,23 +7,19 @@ from typing import Annotated
 import typer
 
 from aggregator.config import AggregatorConfig
-from aggregator.extensions.delivery.extension import DestinationChain
-from aggregator.extensions.opening import open_contracts
+from aggregator.extensions.opening import open_contracts, open_destination_chains
 from aggregator.node import AggregatorNode
 from aggregator.node import run as run_aggregator
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
 from hourglass.chain.client import EvmChain
-from hourglass.chain.transactions.account import SigningAccount, load_account, open_account
+from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.node_options import ConfigFile
 from hourglass.cli.common.output import YesOption
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
-from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 
 app = typer.Typer()
 
@@ -89,7 +83,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
     async with (
         EvmChain.connect(config.chain) as chain,
         NatsBus.connect(config.bus) as bus,
-        _open_destination_chains(config, account) as other_chains,
+        open_destination_chains(config, account) as other_chains,
     ):
         await chain.require_table_source()
         contracts, extensions = await open_contracts(config, chain, other_chains)
@@ -100,27 +94,3 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             print_ready(node.port or 0)
 
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.requested, extensions)
-
-
-@asynccontextmanager
-async def _open_destination_chains(
-    config: AggregatorConfig, account: SigningAccount
-) -> AsyncIterator[tuple[DestinationChain, ...]]:
-    """Open the configured destination chains. They do not have to be reachable yet."""
-    async with AsyncExitStack() as stack:
-        destinations = []
-        for destination in config.chains:
-            settings = destination.to_chain_config()
-            deliveries = await stack.enter_async_context(open_remote_deliveries(settings))
-            paying_account = account if destination.key is None else await open_account(destination.key)
-            # Reserve at least half of the budget for executions that workflow creators started.
-            unsponsored_budget = min(
-                config.strangers_ether_per_day or destination.budget_ether_per_day,
-                destination.budget_ether_per_day / 2,
-            )
-            sender = TransactionSender.from_config(
-                deliveries.chain, paying_account, settings, unsponsored_budget
-            )
-            reimbursements = Reimbursements(deliveries.chain, paying_account.address)
-            destinations.append(DestinationChain(deliveries, sender, reimbursements))
-        yield tuple(destinations)

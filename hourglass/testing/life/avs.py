@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from hashlib import sha384
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.bls.signatures import SecretKey
@@ -14,7 +14,8 @@ from hourglass.common.keccak import keccak
 from hourglass.localnet.deployment import BALANCE_WEI, Deployment
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.localnet.own_tables import OPERATOR_ETHER, Member, OwnTableContracts, deploy_with_own_tables
-from hourglass.workflow.identifiers import OperatorSetId
+from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.workflow.identifiers import Address, OperatorSetId
 
 AGGREGATORS = 2
 FEES = FeesConfig.model_validate(DEFAULT_FEES)
@@ -36,6 +37,13 @@ class Avs:
     aggregators: Sequence[Account]
     neighbour: Account
     """Another author, whose workflow runs on the same operators."""
+    reports: Address | None = None
+    """The `Reports` contract, if the AVS has a destination chain."""
+
+    def chain_settings(self, rpc_url: str) -> dict[str, Any]:
+        """Return the `chain` settings of a party with this endpoint."""
+        reports = {} if self.reports is None else {"reports": str(self.reports)}
+        return self.deployment.settings(rpc_url, LOCAL_CHAIN) | reports
 
 
 async def deploy_avs(

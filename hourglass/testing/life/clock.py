@@ -34,6 +34,8 @@ class Clock:
     find_timers: Callable[[], Awaitable[Sequence[float]]] = _find_no_timers
     """Returns the times at which the project's timers are due."""
     skipped_s: int = 0
+    destinations: list[Ledger] = field(default_factory=list)
+    """Further chains, whose heads have the same number and time as that of `ledger`."""
     _woke_at: float = 0.0
     _changed_at: float = 0.0
     _moments: list[float] = field(default_factory=list)
@@ -79,6 +81,9 @@ class Clock:
                 self.note_change()
                 if self.history is not None:
                     self.history.record_block(number)
+            for destination in self.destinations:
+                if destination.mine() is not None:
+                    self.note_change()
             mined = self._next_block
             self._next_block = asyncio.Event()
             mined.set()
@@ -90,7 +95,8 @@ class Clock:
     def _count_skippable(self, timers: Sequence[float]) -> int:
         now = loop_time()
         awake_from = [read() for read in self._awaiting]
-        if self.history is None or not self.ledger.is_idle or any(time <= now for time in awake_from):
+        is_idle = all(ledger.is_idle for ledger in (self.ledger, *self.destinations))
+        if self.history is None or not is_idle or any(time <= now for time in awake_from):
             return 0
         moments = [*self._moments, *awake_from, *timers]
         running = self.history.running
@@ -102,7 +108,8 @@ class Clock:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, VirtualTimeLoop)
         self.announce_skip(blocks * BLOCK_S)
-        self.ledger.skip(blocks)
+        for ledger in (self.ledger, *self.destinations):
+            ledger.skip(blocks)
         loop.skip(blocks * BLOCK_S, TIMER_GRACE_S)
         self._woke_at = loop_time()
         self.skipped_s += blocks * BLOCK_S

@@ -18,9 +18,10 @@ from agent.node_io import Connections
 from agent.performers.port import Performer
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
-from aggregator.extensions.opening import open_contracts
+from aggregator.extensions.opening import open_contracts, open_destination_chains
 from hourglass.bls.signatures import LocalBlsSigner, default_backend
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.transactions.account import Account
 from hourglass.errors import BusError, ChainError
@@ -47,6 +48,7 @@ class Site:
     chain_settings: dict[str, Any]
     hub: MemoryHub
     spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
+    destinations: tuple[OtherChainConfig, ...] = ()
 
 
 class Machine(ABC):
@@ -138,7 +140,7 @@ class Aggregator(Machine):
         self.account = account
         self.node: aggregator_node.AggregatorNode | None = None
         """The node, once it is ready."""
-        self._config = aggregator_settings(site.chain_settings, console=None)
+        self._config = aggregator_settings(site.chain_settings, console=None, chains=site.destinations)
 
     @property
     def address(self) -> Address:
@@ -147,8 +149,11 @@ class Aggregator(Machine):
 
     async def _run(self, bus: MemoryBus) -> None:
         try:
-            async with EvmChain.connect(self._config.chain) as chain:
-                contracts, extensions = await open_contracts(self._config, chain)
+            async with (
+                EvmChain.connect(self._config.chain) as chain,
+                open_destination_chains(self._config, self.account) as destinations,
+            ):
+                contracts, extensions = await open_contracts(self._config, chain, destinations)
                 await aggregator_node.run(
                     self._config,
                     chain,

@@ -16,6 +16,7 @@ import httpx
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import HourglassError
 from hourglass.localnet.anvil import Anvil
+from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.testing.life.chain.evm import ANVIL_ARGUMENTS, Evm, EvmStoppedError
 from hourglass.testing.life.episodes import Episode, Planner
 from hourglass.testing.life.failures import CheckError
@@ -149,7 +150,7 @@ def run_once(
     """Run a life. Raises HourglassError if the project cannot be launched, or the error of its `prepare`."""
     observer = observer or Observer()
     with (
-        _start_anvil() as anvil,
+        start_anvil() as anvil,
         closing(Evm(anvil.rpc_url)) as evm,
         TemporaryDirectory(prefix="hourglass-life-") as folder,
     ):
@@ -158,12 +159,13 @@ def run_once(
 
 
 @contextmanager
-def _start_anvil() -> Iterator[Anvil]:
+def start_anvil(chain_id: int = LOCAL_CHAIN) -> Iterator[Anvil]:
     """Virtual time has no subprocesses, so a real event loop holds anvil, and rests during the life."""
     with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
         stack = AsyncExitStack()
         try:
-            yield runner.run(stack.enter_async_context(Anvil.start(extra_arguments=ANVIL_ARGUMENTS)))
+            starting = Anvil.start(chain_id=chain_id, extra_arguments=ANVIL_ARGUMENTS)
+            yield runner.run(stack.enter_async_context(starting))
         finally:
             runner.run(stack.aclose())
 

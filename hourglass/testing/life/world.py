@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from hourglass.chain.config import ChainConfig, ConnectionConfig
+from hourglass.chain.config import ChainConfig, ConnectionConfig, OtherChainConfig
 from hourglass.chain.endpoints.opening import connection_wrapper
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.account import Account
@@ -60,6 +60,13 @@ class StageHooks:
     async def deploy_avs(self, chain: DevelopmentChain, project: Project, operators: int) -> Avs:
         """Deploy the AVS that runs the project."""
         return await deploy_avs(chain, project.operator_sets, operators, project.required_stake)
+
+    async def deploy_destinations(self, world: "World") -> None:
+        """Set up the destination chains of a world whose AVS has just been deployed."""
+
+    def list_destinations(self, rpc_url: str) -> tuple[OtherChainConfig, ...]:
+        """Return the `chains` setting of the party that has this endpoint of the source chain."""
+        return ()
 
     def record_skip(self, seconds: int) -> None:
         """Record a skip that is about to begin."""
@@ -131,7 +138,8 @@ class World:
     @asynccontextmanager
     async def connect(self, account: Account, url: str) -> AsyncIterator[Payer]:
         """Connect an account to the network as a command does."""
-        network = NetworkConfig(chain=ChainConfig(**self.avs.deployment.settings(url, LOCAL_CHAIN)))
+        destinations = self.stage.hooks.list_destinations(url)
+        network = NetworkConfig(chain=ChainConfig(**self.avs.chain_settings(url)), chains=destinations)
         async with network.connect() as chain:
             yield Payer(network, chain, ReportingSender.for_network(chain, network, account, Progress()))
 
@@ -140,6 +148,7 @@ class World:
         project = self.setting.project
         chain = DevelopmentChain(AUTHOR_URL, LOCAL_CHAIN, self.stage.accounts, self.chain.rpc)
         self.avs = await self.stage.hooks.deploy_avs(chain, project, self.setting.operators)
+        await self.stage.hooks.deploy_destinations(self)
         self.contracts = await deploy_at_known_addresses(project.folder, chain, self.avs.deployment)
         self.history = self.clock.history = History(
             project, self.avs.deployment, self.stage.evm, self.stage.timeline
@@ -201,9 +210,8 @@ class World:
     def _build_site(self, name: str) -> Site:
         endpoint = NodeEndpoint(f"http://{name.replace(' ', '-')}.example", self.reads)
         self.endpoints[endpoint.url] = endpoint
-        return Site(
-            name, endpoint, self.avs.deployment.settings(endpoint.url, LOCAL_CHAIN), self.hub, self.spawn
-        )
+        destinations = self.stage.hooks.list_destinations(endpoint.url)
+        return Site(name, endpoint, self.avs.chain_settings(endpoint.url), self.hub, self.spawn, destinations)
 
     def _open_performer(self, release: bytes | None) -> WatchedPerformer:
         egress = mock_egress(self.setting.project.permissions, self.apis.serve, self.setting.secrets)

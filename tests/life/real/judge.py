@@ -1,9 +1,12 @@
 """Follows a life on the real contracts, and judges its work, alerts, tables, bill and pay."""
 
 import asyncio
+from contextlib import contextmanager
 from math import ceil
 from random import Random
+from unittest.mock import patch
 
+from hourglass.testing.life.faults import KINDS
 from hourglass.testing.life.observer import Observer
 from hourglass.testing.life.quiet import read_ticks
 from hourglass.testing.life.units import EPOCH
@@ -14,8 +17,9 @@ from life.alerts import Alerts
 from life.author import LOW_FUNDS_ALERTS
 from life.chain import now
 from life.launch import BLOCK_S, DAY, MINUTE
-from life.real.faults import PREPARATIONS
+from life.real.faults import FURTHER_KINDS, PREPARATIONS, TABLE_KINDS
 from life.real.records import Records
+from life.real.tables import TABLES
 from life.real.truth import Truth, is_online
 from life.skipped_ticks import count_ticks
 
@@ -174,3 +178,10 @@ class Judge(Observer):
         for text in sorted(firing - self._firing):
             self.log(f"alert: {text}")
         self._firing = firing
+
+
+@contextmanager
+def open_judge(tables, seed, trace):
+    """Yield the judge of a life on one chain, and add that life's faults to `KINDS`."""
+    with patch.dict(KINDS, FURTHER_KINDS | TABLE_KINDS[tables]):
+        yield Judge(TABLES[tables], seed, trace)

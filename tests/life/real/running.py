@@ -9,16 +9,11 @@ from hourglass.bls.signatures import default_backend
 from hourglass.chain.tables.operator_sets import TABLE_UPDATE_INTERVAL_S
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.testing.life import Episode, Fault
-from hourglass.testing.life.faults import KINDS
-from hourglass.testing.life.project import Project
 from hourglass.testing.life.running import Failure, Script, run_once
 from hourglass.testing.life.telling import describe_error
 from hourglass.testing.life.world import Setting
 from life.launch import BLOCK_S, DAY, OPERATORS, WEEK
-from life.real.faults import FURTHER_KINDS, TABLE_KINDS
-from life.real.judge import Judge
 from life.real.services import SERVICES, bind
-from life.real.tables import TABLES
 
 EVERY_S = 3 * DAY
 """A life of 90 days then has about as many stories as there are kinds of faults."""
@@ -31,11 +26,14 @@ def run_life(name, days=0, seed=0, tables="own", episodes=(), operators=OPERATOR
     arguments of each of its faults.
     """
     service = SERVICES[name]
-    judge = Judge(TABLES[tables], seed, trace)
-    with TemporaryDirectory() as parent, _installed(judge, tables):
+    with (
+        TemporaryDirectory() as parent,
+        service.open_judge(tables, seed, trace) as judge,
+        _installed(judge, tables),
+    ):
         folder = Path(parent, "service")
         service.write(folder, name)
-        setting = Setting(Project.load(folder), operators, None)
+        setting = Setting(service.load_project(folder), operators, None)
         stories, invariant, template = service.load_stories(folder)
         by_name = {story.__name__: story for story in stories}
         stated = [
@@ -53,7 +51,6 @@ def run_life(name, days=0, seed=0, tables="own", episodes=(), operators=OPERATOR
 @contextmanager
 def _installed(judge, tables):
     with (
-        patch.dict(KINDS, FURTHER_KINDS | TABLE_KINDS[tables]),
         judge.alerts.installed(),
         # The audit of feeds would need several polls for the blocks of a skip.
         patch("aggregator.extensions.delivery.audit.feed_logs.MAX_BLOCKS", 7 * DAY // BLOCK_S),

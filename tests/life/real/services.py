@@ -15,8 +15,12 @@ from support.guides.pages import uncomment_funding
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
 from hourglass.project.workflow_files import fresh_imports, load_file
-from life.launch import CLAIMS, write_claims_project
+from hourglass.testing.life.project import Project
+from life.launch import CLAIMS, TWO_CHAINS, write_claims_project
 from life.real import stories
+from life.real.judge import open_judge
+from life.two_chains import service as two_chains
+from life.two_chains.judge import open_two_chain_judge
 
 OWN_STORIES = "tests/test_life.py"
 CLAIMS_STORY = """
@@ -58,6 +62,15 @@ def write_claims(folder, _name):
     write_claims_project(folder)
     edit_settings(folder, complete)
     (folder / "story.py").write_text(CLAIMS_STORY)
+    build_cover(folder)
+
+
+def write_two_chains(folder, _name):
+    two_chains.write_project(folder)
+    build_cover(folder)
+
+
+def build_cover(folder):
     (folder / "contracts").mkdir()
     shutil.copy(Path(__file__).with_name("Cover.sol"), folder / "contracts")
     subprocess.run([forge(), "build"], cwd=folder, env=os.environ | COMPILER, capture_output=True, check=True)
@@ -76,6 +89,8 @@ class Service:
     write: Callable = write_template
     invariant: Callable | None = None
     api: Callable | None = None
+    load_project: Callable = Project.load
+    open_judge: Callable = open_judge
 
     def load_stories(self, folder):
         """Return the stories, the invariant, and the module with the template's own."""
@@ -122,5 +137,12 @@ SERVICES = {
         write=write_claims,
         invariant=stories.each_claim_is_answered_once,
         api=stories.answer_weather,
+    ),
+    TWO_CHAINS: Service(
+        (two_chains.claim_follows_a_new_table, two_chains.three_claims_precede_a_new_table),
+        write=write_two_chains,
+        invariant=two_chains.each_claim_is_answered_once,
+        load_project=two_chains.TwoChainProject.load,
+        open_judge=open_two_chain_judge,
     ),
 }

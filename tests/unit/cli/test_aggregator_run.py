@@ -17,7 +17,7 @@ async def test_the_node_receives_the_bundle_store_of_its_bus(monkeypatch: pytest
         "EvmChain": Mock(connect=lambda _: nullcontext(AsyncMock())),
         "NatsBus": Mock(connect=lambda _: nullcontext(bus)),
         "NatsStore": {bus: store}.get,
-        "_open_destination_chains": lambda *_: nullcontext(()),
+        "open_destination_chains": lambda *_: nullcontext(()),
         "open_contracts": AsyncMock(return_value=(Contracts(), [])),
         "run_aggregator": run,
     }.items():
