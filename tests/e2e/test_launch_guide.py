@@ -36,13 +36,14 @@ def assert_parties_share_no_files(reader: Reader) -> None:
 def assert_counts(reader: Reader) -> None:
     counts = reader.counts
     infrastructure = counts.commands[: counts.commands.index("hourglass new ticker --template blank")]
-    refreshes = 0 if reader.has_destination else 1
-    assert len(infrastructure) == 7 + refreshes, infrastructure
-    assert len([line for line in counts.rounds if line in infrastructure]) == reader.has_safe
-    assert len(counts.commands) == 10 + refreshes, counts.commands
-    assert len(counts.rounds) == 3 * reader.has_safe, counts.rounds
+    # A destination chain's first table is scheduled, and then executed.
+    seeding = 2 if reader.has_destination else 0
+    assert len(infrastructure) == 8 + seeding, infrastructure
+    assert len([line for line in counts.rounds if line in infrastructure]) == (1 + seeding) * reader.has_safe
+    assert len(counts.commands) == 11 + seeding, counts.commands
+    assert len(counts.rounds) == (3 + seeding) * reader.has_safe, counts.rounds
     # The announcement needs only the source chain.
-    assert counts.safe_transactions == (1 + 2 * len(reader.chains)) * reader.has_safe
+    assert counts.safe_transactions == (1 + seeding + 2 * len(reader.chains)) * reader.has_safe
     assert all(counts.gas[chain] > 0 for chain in reader.chains)
 
 

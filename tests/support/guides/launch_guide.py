@@ -21,8 +21,10 @@ from support.chain.real_safe import RealSafe
 from support.folders import ROOT
 from support.waiting import TIMEOUT_S, eventually
 
+from hourglass.cli.avs.files import load_avs
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.localnet.nats_server import find_nats_server
+from hourglass.localnet.rehearsal import FINALITY_BLOCKS
 from hourglass.runtime.process_group import child_process_group, stop_process
 
 PAGE = ROOT / "docs/developers/launch.md"
@@ -38,6 +40,7 @@ HEADINGS = {
 """The first line of each shell block, and the role that runs it. Other blocks edit the previous role's files."""
 VARIANT = "## Deliver to a second chain"
 APPLY = "hourglass avs apply"
+SEEDS = "# and twice more"
 DESTINATION_OPTION = "--destination-rpc-url $DESTINATION"
 OPERATORS_JOIN = "hourglass avs join ../invitation.yaml --key"
 COUNTED = ("owner", "author")
@@ -83,9 +86,11 @@ def _add_second_chain(page: str) -> str:
     """Return the guide's steps with the changes that its variant lists."""
     steps, _, changes = page.partition(VARIANT)
     assert "`--chains 2` in place of `--chains 1`" in changes
-    assert "The owner does not run `apply` again" in changes
+    assert "The owner runs `apply` twice more" in changes
     assert f"adds `{DESTINATION_OPTION}` to `avs join`" in changes
-    steps, applies = re.subn(rf"(?m)^{APPLY} [^#\n]*\n", "", steps.replace("--chains 1", "--chains 2"))
+    steps, applies = re.subn(
+        rf"(?m)^{APPLY} [^#\n]*$", rf"\g<0> {SEEDS}", steps.replace("--chains 1", "--chains 2")
+    )
     steps, joins = re.subn(
         r"(?m)^(hourglass avs join .* --as .*\$RPC_URL)", rf"\1 {DESTINATION_OPTION}", steps
     )
@@ -128,7 +133,7 @@ class Counts:
     """The commands after which the launch waited for a Safe. One command's batches on all chains are one round."""
     safe_transactions: int = 0
     gas: dict[str, int] = field(default_factory=dict)
-    """All parties' gas by chain ID, without the deployment of the Safes and the transport of operator tables."""
+    """All parties' gas by chain ID, without the deployment of the Safes."""
     gas_by_sender: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The same gas by chain ID and lowercase address."""
 
@@ -143,7 +148,7 @@ class Reader:
     start_chains: Callable[["Reader"], Awaitable[None]] | None = None
     """Replaces `avs rehearse`: starts other development chains, and fills `folder` as that command does."""
     has_destination: bool = False
-    """Follow the variant with a second chain and EigenLayer's tables."""
+    """Follow the variant with a second chain."""
     transcript: list[tuple[str, str, str]] = field(default_factory=list)
     """Every command so far: the party, the line and the output."""
     values: dict[str, dict[str, str]] = field(default_factory=lambda: {"": {}})
@@ -230,11 +235,31 @@ class Reader:
             output = await self.repeat(line, partial(self.run, terminal, words), is_expected)
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
                 self._note_printed(name, line, output)
+            if line.endswith(SEEDS):
+                await self._seed_destination(terminal, words)
+
+    async def _seed_destination(self, owner: Terminal, words: list[str]) -> None:
+        """Run `apply` once the table is finalized, and again after the timelock's delay."""
+        source, destination = self.chains.values()
+
+        async def await_time(timestamp: int) -> None:
+            async def has_passed() -> bool:
+                return await destination.block_timestamp() > timestamp
+
+            await eventually(has_passed, "the second chain's clock")
+
+        await source.request("anvil_mine", FINALITY_BLOCKS, 0)
+        await await_time(await source.block_timestamp())
+        await self.run(owner, words)
+        await await_time(
+            await destination.block_timestamp() + load_avs(self.folder / "avs.yaml")[0].timelock_delay_s
+        )
+        await self.run(owner, words)
 
     def has_joined(self, output: str) -> bool:
         """Return True if an operator's `avs join` waits only for what the owner does next."""
         waits = set(re.findall(r"Waiting for ([\w ]+):", output))
-        return (waits if self.has_destination else waits - {"table"}) == {"bus credentials"}
+        return waits - {"table"} == {"bus credentials"}
 
     async def repeat(
         self, line: str, run: Callable[[], Awaitable[str]], is_expected: Callable[[str], object]
@@ -247,8 +272,9 @@ class Reader:
             output = await run()
             return is_expected(output)
 
-        # All operators run a command at the same time, and some commands wait for several transactions.
-        await eventually(check, f"`{line}`", timeout_s=2 * TIMEOUT_S, details=lambda: output)
+        # All operators run a command at the same time, and some commands wait for several transactions. An agent
+        # reads announcements every two minutes, and then still installs the release.
+        await eventually(check, f"`{line}`", timeout_s=3 * TIMEOUT_S, details=lambda: output)
         return output
 
     def _note_printed(self, name: str, line: str, output: str) -> None:
@@ -331,7 +357,7 @@ class Reader:
             await self.start(owner, [*words, "--block-time=0"], READY["hourglass avs rehearse"])
         file = self.settings("avs.yaml")
         source, destinations = file["chain"], file.get("chains", [])
-        assert file["tables"] == ("eigenlayer" if self.has_destination else "own")
+        assert file["tables"] == "own"
         for chain in (source, *destinations):
             name, connecting = str(chain["chain_id"]), DevelopmentChain.connect(chain["rpc_url"])
             self.chains[name], self.values[name] = (
@@ -349,8 +375,6 @@ class Reader:
         for role in ("operator", "aggregator"):
             for terminal in self.terminals[role]:
                 terminal.variables[role.upper()] = terminal.name
-                if self.has_destination:
-                    terminal.variables["RPC_URL"] = source["rpc_url"]
         if self.has_safe:
             owner_safe = await self._use_safe(owner, "owner.key")
             author_safe = await self._use_safe(self.terminals["author"][0], "author/account.key")
