@@ -126,12 +126,9 @@ class ReportSignatures:
     checks: BatchVerifier
     pace: Callable[[], TimingConfig]
     _collections: dict[ObservationSlot, _SignatureCollection] = field(default_factory=dict)
-    _certificates: BoundedCache[ObservationSlot, tuple[BasisPoints, CertifiedReport]] = field(
+    _certificates: BoundedCache[ObservationSlot, CertifiedReport] = field(
         default_factory=lambda: BoundedCache(MAX_CACHED_CERTIFICATES)
     )
-    """Each certificate with the threshold that it was collected for. All chains share a handover's slot, but each has
-    its own threshold.
-    """
 
     async def certify(
         self, request: AnyReportRequest, table: AnyTable, threshold: BasisPoints
@@ -152,7 +149,7 @@ class ReportSignatures:
         finally:
             del self._collections[slot]
             collection.finished.set()
-        self._certificates[slot] = threshold, certified
+        self._certificates[slot] = certified
         return certified
 
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
