@@ -9,15 +9,15 @@ from hourglass.certificate.ecdsa import recover_signers
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
-from hourglass.chain.tables.comparison import Comparison, compare_tables
-from hourglass.chain.tables.stored import StoredTable, VerifierAtBlock, has_expired
+from hourglass.chain.tables.comparison import COMPARED_AGE_S
+from hourglass.chain.tables.stored import StoredTable, VerifierAtBlock
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
 
 HEADER_BYTES = 32
 ROW_BYTES = 36
 """The sizes in a snapshot. Mirrors `Snapshots.sol`."""
-SEARCHED_S = 3 * OWN_TABLE_LIFETIME_S
-"""The age of the oldest true table whose handover is examined. An expired table's handover cannot be replayed."""
+SEARCHED_S = COMPARED_AGE_S + OWN_TABLE_LIFETIME_S
+"""The age of the oldest true table from which forgers can have handed over to a table that is still compared."""
 
 
 def decode_weights(table: StoredTable) -> dict[Address, int]:
@@ -25,18 +25,6 @@ def decode_weights(table: StoredTable) -> dict[Address, int]:
     starts = range(HEADER_BYTES, HEADER_BYTES + table.rows * ROW_BYTES, ROW_BYTES)
     rows = (table.snapshot[start : start + ROW_BYTES] for start in starts)
     return {Address(row[:ADDRESS_BYTES]): int.from_bytes(row[ADDRESS_BYTES:]) for row in rows}
-
-
-async def compare_even_if_expired(
-    source: VerifierAtBlock, destination: VerifierAtBlock, key: OperatorSetId
-) -> Comparison:
-    """Compare the unexpired tables, or else the latest, whose forgers could strike again. Raises ChainError."""
-    latest = await destination.read_latest_timestamp(key)
-    if not latest or not has_expired(latest, destination.block.timestamp):
-        return await compare_tables(source, destination, key)
-    table = await destination.require_table(key, latest)
-    genuine = await source.read_table(key, latest)
-    return Comparison(None if genuine and genuine.snapshot == table.snapshot else table)
 
 
 async def find_forgers(

@@ -10,11 +10,11 @@ from enum import Enum
 
 from hourglass.avs.config import DestinationChain, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, TIMELOCK, AvsDeployment, AvsSite
-from hourglass.avs.planning.forgers import compare_even_if_expired, decode_weights, find_forgers
+from hourglass.avs.planning.forgers import decode_weights, find_forgers
 from hourglass.avs.values import format_shares
 from hourglass.chain.block_time import require_block
 from hourglass.chain.quorum_limits import DAY_S, OWN_TABLE_LIFETIME_S
-from hourglass.chain.tables.comparison import Comparison
+from hourglass.chain.tables.comparison import Comparison, compare_tables
 from hourglass.chain.tables.stored import HandoverTerms, StoredTable, VerifierAtBlock, has_expired
 from hourglass.common.timestamps import format_timestamp
 from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId, format_addresses
@@ -91,8 +91,10 @@ class DestinationTables:
     @property
     def due_since(self) -> int | None:
         """The time since which a handover has been due, or None. A reset or a handover restarts it."""
-        later = self._accepted_tables(self.latest.timestamp + 1) if self.latest else ()
-        return max(later[0].timestamp, self.stored_at) if later else None
+        for table in self.stake.tables if self.latest else ():
+            if self._is_ahead(table) and table.total_weight >= self.terms.min_stake:
+                return max(table.timestamp, self.stored_at)
+        return None
 
     @property
     def reset_from(self) -> int | None:
@@ -134,9 +136,8 @@ class DestinationTables:
             return f"{name} has {format_shares(table.total_weight)}, and needs {format_shares(self.terms.min_stake)}."
         if has_expired(table.timestamp, executed_at + CATCH_UP_S):
             return f"{name} would expire before the timelock could install it, so a refresh must come first."
-        # Tables are handed over in order, so the chain would stop at any of the later ones too.
-        path = self._accepted_tables(table.timestamp)
-        if not all(self.stake.can_hand_over(step, self.terms.threshold) for step in path):
+        # Later tables need no such test, because aggregators skip one whose operators do not sign.
+        if not self.stake.can_hand_over(table, self.terms.threshold):
             members = self.stake.members
             if forgers := sorted(members[row] for row in self.stake.forgers & members.keys()):
                 return (
@@ -152,13 +153,6 @@ class DestinationTables:
 
     def _is_ahead(self, table: StoredTable) -> bool:
         return self.latest is None or table.timestamp > self.latest.timestamp
-
-    def _accepted_tables(self, since: int) -> list[StoredTable]:
-        return [
-            table
-            for table in self.stake.tables
-            if table.timestamp >= since and table.total_weight >= self.terms.min_stake
-        ]
 
 
 def build_handover_terms(
@@ -179,7 +173,7 @@ async def read_destination_tables(
     verifiers = [await VerifierAtBlock.at_head(site.chain, address) for site in deployment.destinations]
     finalized_block = await deployment.source.chain.finalized_block_number()
     source = await VerifierAtBlock.at_head(deployment.source.chain, address)
-    comparisons = [await compare_even_if_expired(source, verifier, key) for verifier in verifiers]
+    comparisons = [await compare_tables(source, verifier, key) for verifier in verifiers]
     forgers: set[Address] = set()
     for site, verifier, comparison in zip(deployment.destinations, verifiers, comparisons, strict=True):
         if comparison.false_table is not None:

@@ -10,8 +10,10 @@ from hourglass.avs.planning.set_sizes import SetSize, read_set_size
 from hourglass.avs.values import CURVE_TYPES, Curve
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.tables.comparison import Comparison, compare_tables
 from hourglass.chain.tables.handing_over import estimate_handover_wei
 from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause
+from hourglass.chain.tables.stored import VerifierAtBlock
 from hourglass.workflow.identifiers import Address
 
 FUNDED_REFRESHES = 30
@@ -76,11 +78,23 @@ async def _plan_top_up(deployment: AvsDeployment, site: AvsSite, curve: Curve) -
     # A verifier has the same owner on every chain.
     if await _read_owner(deployment, curve) != site.timelock:
         return None
+    # Forgers could waste the balance on handovers of their own.
+    if site is not deployment.source and await _may_have_false_table(deployment, site, curve):
+        return None
     wei = target_wei - balance_wei
     description = (
         f"send {ETHER.format_amount(wei)} to the {curve} verifier {verifier}, which reimburses {purpose}"
     )
     return Change(site.chain_id, description, CallContract(verifier, b"", wei), None)
+
+
+async def _may_have_false_table(deployment: AvsDeployment, site: AvsSite, curve: Curve) -> bool:
+    destination = await VerifierAtBlock.at_head(site.chain, site.verifier(curve))
+    source = await VerifierAtBlock.at_head(deployment.source.chain, destination.address)
+    keys = [
+        deployment.operator_set_id(entry) for entry in deployment.config.operator_sets if entry.curve == curve
+    ]
+    return any([await compare_tables(source, destination, key) != Comparison() for key in keys])
 
 
 async def _list_sizes(deployment: AvsDeployment, curve: Curve) -> list[SetSize]:

@@ -54,7 +54,7 @@ def _describe_state(state: DestinationTables) -> Iterator[Note]:
         yield Note(
             chain_id,
             f"Block {table.block} stored a false table of {name}, with which any result can be forged on this chain. "
-            "The guardian must run `hourglass guardian stop` at once. Then follow the manual's page "
+            "The guardian must run `hourglass guardian stop` on every chain at once. Then follow the manual's page "
             "reference/operator-tables#after-a-false-handover.",
         )
     elif not state.comparison.is_complete:

@@ -18,7 +18,14 @@ from support.guides.avs_destination import (
 )
 from support.guides.avs_launch import Launch, changes
 from support.guides.avs_operators import make_keystores_cheap
-from support.guides.avs_own_tables import join_as, launch_with_own_tables, read_invitation, verifier_of
+from support.guides.avs_own_tables import (
+    choose_own_tables,
+    editing,
+    join_as,
+    launch_with_own_tables,
+    read_invitation,
+    verifier_of,
+)
 from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs.planning.resets import GRACE_S
@@ -137,6 +144,31 @@ async def test_a_chain_that_is_added_later_is_seeded_by_its_first_operation(
 
         await join_as(launch, "operator")
         assert read(joined["settings"])["chain"]["reports"] == reports
+
+
+async def test_an_avs_that_moves_to_its_own_tables_keeps_its_destination_chain(unlaunched: Launch) -> None:
+    launch = unlaunched
+    launch.edit(bus=None, fees=None, slashing=None, timelock_delay_s=DELAY_S)
+    await launch.apply("owner")
+    former = read_invitation(launch)["chains"][0]["contracts"]
+    tables = Tables(launch)
+    await tables.join(*MEMBERS)
+    choose_own_tables(launch, chains=launch.settings()["chains"])
+    with editing(launch.file.with_suffix(".lock")) as lock:
+        del lock["chains"][launch.source.chain_id]["contracts"]["state_machine"]
+    launch.file.with_name("network.yaml").unlink()
+    await launch.apply("owner")
+    await launch.rehearsal.finalize()
+    assert await apply(tables) == ["schedule"]
+    await tables.pass_time(DELAY_S)
+    assert (await launch.apply("owner"))["complete"]
+
+    assert await tables.destination_has(await tables.latest(0))
+    current = read_invitation(launch)["chains"][0]["contracts"]
+    assert (current["guard"], current["deliveries"] == former["deliveries"]) == (former["guard"], False)
+    assert str(
+        await launch.view("RemoteDeliveries", current["deliveries"], "verifier", chain=1)
+    ) == verifier_of(launch)
 
 
 async def test_a_seed_waits_for_a_finalized_table_with_the_minimum_stake(unlaunched: Launch) -> None:
@@ -277,7 +309,9 @@ async def test_a_false_table_is_reset_only_once_its_signers_are_ejected(tables: 
     await tables.hand_over((seed.timestamp + 1).to_bytes(4) + seed.snapshot[4:], MEMBERS[:2])
     await tables.join("operator-4")
     await tables.refresh(12)
+    await tables.verifier(1).anvil.fund(tables.verifier(1).address, 0)
     plan = await assert_waits_without_changes(tables, "table")
+    assert plan["upkeep"] == [], "the forgers could waste a top-up"
     assert [launch.address(name) in str(plan["waiting"]) for name in MEMBERS] == [True, True, False]
     assert "guardian stop" in str(plan["notes"])
 
@@ -287,4 +321,5 @@ async def test_a_false_table_is_reset_only_once_its_signers_are_ejected(tables: 
     assert await apply(tables) == ["schedule"]
     await tables.pass_time(DELAY_S)
     assert (await apply(tables), await tables.destination_has(table)) == (["execute"], True)
+    assert await apply(tables) == ["send"]
     assert "guardian stop" not in str((await assert_waits_without_changes(tables))["notes"])

@@ -248,7 +248,11 @@ class Reader:
 
             await eventually(has_passed, "the second chain's clock")
 
-        await source.request("anvil_mine", FINALITY_BLOCKS, 0)
+        # The Amsterdam node finalizes each block at once.
+        if (await source.request("eth_getBlockByNumber", "finalized", False))["number"] != hex(
+            await source.head_number()
+        ):
+            await source.request("anvil_mine", FINALITY_BLOCKS, 0)
         await await_time(await source.block_timestamp())
         await self.run(owner, words)
         await await_time(
