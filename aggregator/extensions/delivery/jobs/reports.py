@@ -244,6 +244,13 @@ class ReportWork(DeliveryWork):
     def _record_receipt(self, block: BlockNumber, arguments: DeliveryArguments) -> None:
         """Record nothing. This block is not of the source chain, so only a forwarder can tell which calls are void."""
 
+    async def _prepare_delivery(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
+        """Simulate the delivery. If a reorg has removed an earlier one, its checks no longer count."""
+        prepared = await super()._prepare_delivery(delivery)
+        if isinstance(prepared, DeliverResult):
+            delivery.progress.rechecks = 0
+        return prepared
+
     def _mark_delivered(self, delivery: PendingDelivery) -> None:
         """Record that a result was delivered.
 

@@ -395,6 +395,20 @@ def test_destination_reorg_causes_a_redelivery() -> None:
     assert (there.delivered, there.sent) == ([1], 2)
 
 
+def test_a_redelivery_is_checked_for_a_reorg_too() -> None:
+    async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        home.complete(1)
+        for wait_s in (20, 70):
+            await asyncio.sleep(wait_s)
+            assert there.delivered == [1]
+            there.delivered.clear()
+        await asyncio.sleep(90)
+
+    there = play(story)
+    assert (there.delivered, there.sent) == ([1], 3)
+
+
 def test_after_a_restart_nobody_signs_again_what_has_taken_effect() -> None:
     home = Home()
 
