@@ -49,6 +49,7 @@ class Relayed(NamedTuple):
     """One aggregator's transactions in one block."""
 
     time: int
+    sender: Address
     kinds: list[str]
     costs_wei: Counter
     """The cost of each kind."""
@@ -93,6 +94,8 @@ class Destination:
         self.tables = {}
         """The time of arrival and the snapshot of each table, by its reference timestamp."""
         self.relayed = []
+        self.dropped = []
+        """The time and the sender of each transaction that a reorg has removed."""
         self._log = log
         self._next_block = 1
 
@@ -209,7 +212,7 @@ class Destination:
                 costs_wei[self._classify(receipt)] += int(receipt["gasUsed"], 16) * price_wei
             gain_wei = self.read_balance(sender, number) - self.read_balance(sender, number - 1)
             kinds = [self._classify(receipt) for receipt in own]
-            self.relayed.append(Relayed(time, kinds, costs_wei, costs_wei.total() + gain_wei))
+            self.relayed.append(Relayed(time, sender, kinds, costs_wei, costs_wei.total() + gain_wei))
             self._log(f"  destination: {kinds} from {str(sender)[:6]}")
             # The planner aims faults at these times.
             self.world.history.active_at.append(time)

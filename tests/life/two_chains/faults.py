@@ -13,6 +13,7 @@ from hourglass.testing.life.chain.ledger import USUAL_BASE_FEE_WEI
 from hourglass.testing.life.failures import CheckError
 from hourglass.testing.life.faults import KINDS, OPERATORS, FaultKind, switched_off
 from hourglass.testing.life.obstacles import Obstacle
+from hourglass.workflow.identifiers import Address
 from life.call_events import changed
 from life.chain import now
 from life.launch import BLOCK_S, DAY, HOUR, MINUTE
@@ -86,6 +87,7 @@ async def remove_a_handover(world, random):
         world.obstacles.past_and_present.append(obstacle)
         await world.clock.until(obstacle.end - 1)
         dropped = ledger.reorganize()
+        judge.destination.dropped += [(now(), Address.parse(receipt["from"])) for receipt in dropped]
         judge.log(f"  destination: a reorg drops {len(dropped)} transactions")
         if any(map(judge.destination.find_handovers, dropped)):
             break

@@ -51,9 +51,7 @@ class TwoChainJudge(Judge):
 
     def _find_wrong_bill(self, relayed):
         costs_wei = relayed.costs_wei
-        if WASTED in costs_wei and not self._follows(
-            relayed.time, *handovers.OBSTACLES, handovers.DESTINATION_LAGS
-        ):
+        if not self._excuses_waste(relayed):
             return "a transaction on the destination chain was wasted"
         least_wei = costs_wei[DELIVERY] * LEAST_REIMBURSED
         if not self._follows(relayed.time, handovers.DESTINATION_VERIFIER_LOW):
@@ -61,6 +59,19 @@ class TwoChainJudge(Judge):
         if least_wei <= relayed.repaid_wei <= costs_wei[DELIVERY] + costs_wei[HANDOVER]:
             return None
         return f"the destination chain repaid {relayed.repaid_wei:,} wei for gas that cost {dict(costs_wei)}"
+
+    def _excuses_waste(self, relayed):
+        """A dropped transaction leaves a gap in its sender's nonces, which the sender fills when it next sends."""
+        if self._follows(relayed.time, *handovers.OBSTACLES, handovers.DESTINATION_LAGS):
+            return True
+        dropped = self.destination.dropped
+        gaps = [
+            (time, sender) for time, sender in dropped if time < relayed.time and sender == relayed.sender
+        ]
+        wasted = relayed.kinds.count(WASTED)
+        for gap in gaps[:wasted]:
+            dropped.remove(gap)
+        return wasted <= len(gaps)
 
     def _follows(self, time, *causes):
         periods = (period for period in self.truth.periods if period.cause in causes)
