@@ -93,6 +93,7 @@ async def remove_a_handover(world, random):
             break
         ledger.forks_at_next_transaction = True
     ledger.forks_at_next_transaction = False
+    await judge.tables.wait_for_handovers()
     yield
 
 
