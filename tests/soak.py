@@ -45,6 +45,7 @@ STEPS: dict[str, tuple[str, ...]] = {
     "amsterdam": (PYTHON, "-m", "amsterdam", "-q", "-n", WORKERS, "--dist", "worksteal"),
     "kubelet": (PYTHON, "-m", "kubelet", "-v"),
     "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
+    "handovers": (HOURGLASS, "sim", "--own-tables", "--seeds", "60", "--operators", "5", "--phases", "2"),
     "lives": (PYTHON, "-m", "life", "--seeds", os.environ.get("LIVES", "1")),
     "two-chains": (PYTHON, "-m", "life", "two-chains", "--seeds", os.environ.get("LIVES", "1")),
     "outages": (PYTHON, "-m", "outages", "--seed", "1", "--cases", os.environ.get("OUTAGES", "500")),

@@ -273,8 +273,11 @@ class HandoverWork(Work[DueHandover]):
         if certified.report == table.snapshot:
             return certificate
         if item.tracked.falsely_signed_under is None:
-            evidence = {"snapshot": certified.report.hex(), "certificate": certificate.hex()}
-            log.error("a quorum has signed a false table", **evidence, **self.log_fields(item))
+            # `hourglass evidence signers` reads this calldata from a file.
+            call = build_handover_call(item.tracked.verifier, operator_set, certified.report, certificate)
+            log.error(
+                "a quorum has signed a false table", calldata=f"0x{call.data.hex()}", **self.log_fields(item)
+            )
         item.tracked.falsely_signed_under = item.signed_under
         raise ChainError(
             Reason.TABLE_FALSE, f"A quorum has signed other contents for the table at {table.timestamp}."
