@@ -110,7 +110,7 @@ def _plan_reset(
         remedy = (
             "A later table will be finalized within 20 minutes. Run `hourglass avs apply` then."
             if len(state.stake.tables) > len(state.stake.finalized)
-            else "Run `hourglass avs apply` again once the stake chain has a new table."
+            else "Run `hourglass avs apply` again once that has changed."
         )
         yield Note(site.chain_id, f"For {name}, the chain {cause.value}. {obstacle} {remedy}", "table")
         return
