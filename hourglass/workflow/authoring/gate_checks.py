@@ -109,6 +109,9 @@ def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rule
     actual = possible & outcomes.may_hold(known_condition(phase))
     is_enforced = phase._branch is not None and can_be_skipped(phase)
     unmet = [need.gate for need in needs if not (actual if is_enforced else possible).implies(need.holds)]
+    if is_enforced and rules >= Rules.CHECKED and not PLANS[phase.phase_type].observes:
+        permitted = _permits_start(phase, requirements)
+        unmet += [need.gate for need in needs if not permitted.implies(need.least)]
     if not unmet and (actual is wanted or not is_enforced):
         return
     gate = phases[next((index for index in unmet if index is not None), phase.index)]
@@ -116,6 +119,15 @@ def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rule
     if gate is phase:
         subject = f"phase {phase.name!r} would be skipped in the wrong cases."
     yield Fault(phase, "ignores_skip", f"{subject} {_advise(phase, gate)}")
+
+
+def _permits_start(phase: Phase[Any], requirements: Requirements) -> Formula:
+    """Return the formula of `Enforced` that the phase can start, if its own operators evaluate a long condition."""
+    first = phase.index if phase._wait is None or phase._wait.waiter is None else phase._wait.waiter
+    enforced = requirements.enforced
+    too_long = requirements.phases[first - 1]._returns if first else None
+    possible = enforced.reaches(requirements.indices(phase.settings.after))
+    return possible & enforced.may_hold(known_condition(phase)) & enforced.may_hold(too_long)
 
 
 def _find_foreign_tests(phase: Phase[Any]) -> Iterator[Fault]:

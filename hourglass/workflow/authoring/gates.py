@@ -1,7 +1,8 @@
 """Gives a guarded phase the condition that skips it with the phases before it.
 
 The state machine starts the dependents of a skipped phase, so each phase must test for itself what it requires. Every
-condition is compared with the formula that it stands for before it is used.
+condition is compared with the formula that it stands for before it is used, and `Enforced` alone justifies leaving out
+a test.
 """
 
 import inspect
@@ -23,13 +24,14 @@ from hourglass.workflow.authoring.requirements import (
     Requirement,
     Requirements,
     can_be_skipped,
+    decided_terms,
     known_condition,
 )
 from hourglass.workflow.authoring.triggers import NonEmptyResult
+from hourglass.workflow.conditions.enforced import as_decided
 from hourglass.workflow.conditions.forms import conjuncts, join_all, tested_phases
 from hourglass.workflow.conditions.formulas import FALSE, all_hold
-from hourglass.workflow.conditions.outcomes import Outcomes
-from hourglass.workflow.conditions.shortening import shorten
+from hourglass.workflow.conditions.shortening import find_test, shorten
 from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
@@ -150,12 +152,14 @@ def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool, must_run: bool 
     possible, known = outcomes.reaches(dependencies), phase._stated.condition or Always()
     if phase.when is not None and is_guarded and can_be_skipped(phase):
         # With these terms, the state machine need not wait for the deadline to skip the phase.
-        decided = (term for term in conjuncts(known) if not is_left_to_operators(term))
-        needs += [Requirement(outcomes.must_hold(term), term) for term in decided]
+        needs += map(requirements.of_test, decided_terms(known))
     if must_run and possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known) is FALSE:
         hint = " A function needs every phase that it names, unless it checks `ctx.has_result`."
         raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}{hint if phase._stated.required else ''}")
-    terms = [_spell(need, dependencies, outcomes, phase) for need in needs]
+    if PLANS[phase.phase_type].observes:
+        # The state machine does not enforce an observation's gate, and a phase that has one cannot deliver.
+        needs = [need for need in needs if not possible.implies(need.holds)]
+    terms = [_spell(need, dependencies, requirements, phase) for need in needs]
     own = known if phase.when is None else DynamicCondition()
     if PLANS[phase.phase_type].observes:
         gate = join_all(terms)
@@ -194,17 +198,17 @@ def _with_implied_dependencies(phase: Phase[Any], earlier: Phases) -> Phase[Any]
 
 
 def _spell(
-    need: Requirement, dependencies: list[PhaseIndex], outcomes: Outcomes, phase: Phase[Any]
+    need: Requirement, dependencies: list[PhaseIndex], requirements: Requirements, phase: Phase[Any]
 ) -> Condition:
     """Return a condition for the requirement. Raises DefinitionError if no results show whether it holds."""
+    outcomes = requirements.outcomes
+    enforced = requirements.enforced
     possible = outcomes.reaches(dependencies)
-    if possible.implies(need.holds) and outcomes.untrusted.reaches(dependencies).implies(
-        need.holds_untrusted
-    ):
+    if possible.implies(need.holds) and enforced.reaches(dependencies).implies(need.least):
         return Always()
     if outcomes.must_hold(need.plain) & possible is need.holds & possible:
         return need.plain
-    if (condition := shorten(need.holds, possible, outcomes.ancestors(dependencies), outcomes)) is None:
+    if (condition := find_test(need.holds, need.least, dependencies, outcomes, enforced)) is None:
         raise DefinitionError(
             f"phase {phase.name!r}: the chain cannot tell whether a phase before it was skipped, or has failed with "
             '`on_failure="continue"`. Remove that option from the phase and its fallbacks, or add '
@@ -218,18 +222,19 @@ def _list_spellings(
 ) -> Iterator[Condition]:
     """Yield equivalent conditions on the phase's dependencies, beginning with the closest to the author's words.
 
-    They are equivalent whatever an observation's operators sign.
+    They are equivalent whatever operators sign.
     """
     yield (plain := join_all([*terms, own]))
-    outcomes = requirements.outcomes.untrusted
     dependencies = requirements.indices(phase.settings.after)
+    outcomes = requirements.outcomes
+    enforced = requirements.enforced
     is_interchangeable = partial(_is_interchangeable, phase)
     for rewritten in (join_all(terms), plain):
         shortened = list(filter(is_interchangeable, conjuncts(rewritten)))
         kept = [term for term in conjuncts(plain) if term not in shortened]
-        wanted = all_hold(map(outcomes.must_hold, shortened))
-        relevant = outcomes.reaches(dependencies) & all_hold(map(outcomes.may_hold, kept))
-        if (condition := shorten(wanted, relevant, dependencies, outcomes, is_interchangeable)) is not None:
+        decided = [as_decided(term, can_be_skipped(phase)) for term in kept]
+        condition = shorten(shortened, decided, dependencies, outcomes, enforced, is_interchangeable)
+        if condition is not None:
             yield join_all([condition, *kept])
 
 

@@ -1,11 +1,13 @@
 """States what a phase needs from the phases before it, as docs/reference/meaning.md defines it."""
 
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from typing import Any, NamedTuple
 
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.comparisons import stored_range
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
+from hourglass.workflow.conditions.enforced import Enforced, StoredStep
 from hourglass.workflow.conditions.forms import (
     NEVER,
     conjuncts,
@@ -15,7 +17,7 @@ from hourglass.workflow.conditions.forms import (
     tested_phases,
     without_negated_comparisons,
 )
-from hourglass.workflow.conditions.formulas import FALSE, TRUE, Formula, any_holds
+from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
 from hourglass.workflow.conditions.outcomes import Outcomes, Step
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
@@ -29,7 +31,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultDelivered,
 )
 from hourglass.workflow.conditions.trigger_encoding import map_leaves, with_computed
-from hourglass.workflow.conditions.waiting import assuming_waits
+from hourglass.workflow.conditions.waiting import assuming_waits, is_left_to_operators
 from hourglass.workflow.definition import FailurePolicy, TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
@@ -41,12 +43,12 @@ class Requirement(NamedTuple):
     """One thing that must hold, or the phase is skipped."""
 
     holds: Formula
+    least: Formula
+    """What the state machine must ensure of it whatever operators sign, as a formula of `Enforced`."""
     plain: Condition
     """The usual way to test it. It is wrong if, for example, a phase can fail without being skipped."""
     gate: PhaseIndex | None = None
     """The phase that it is about, or None for the test of an earlier alternative."""
-    holds_untrusted: Formula = TRUE
-    """The formula in `Outcomes.untrusted`, if the chain must enforce it whatever an observation's operators sign."""
 
 
 def can_be_skipped(phase: Phase[Any]) -> bool:
@@ -61,6 +63,25 @@ def known_condition(phase: Phase[Any]) -> Condition | None:
     """Return the phase's whole condition, including a part that the definition cannot store."""
     stored, own = phase._gate or stored_condition(phase), phase._stated.condition
     return stored if stored is None or own is None or phase.when is None else with_computed(stored, own)
+
+
+def condition_on_chain(phase: Phase[Any]) -> Condition | None:
+    """Return the condition in the phase's definition, which lacks a branch's wait."""
+    if phase._wait is None:
+        return stored_condition(phase)
+    if phase._wait.waiter is None:
+        return tests_before_wait(phase)
+    return ResultCompare(phase._wait.waiter, Comparison.EQUAL, 1)
+
+
+def tests_before_wait(branch: Phase[Any]) -> Condition:
+    """Return the tests of results without which the branch's wait cannot end."""
+    return assuming_waits(known_condition(branch) or Always(), True)
+
+
+def decided_terms(condition: Condition | None) -> list[Condition]:
+    """Return the parts of a condition that must all hold, and that results decide."""
+    return [term for term in conjuncts(condition) if not is_left_to_operators(term)]
 
 
 def refuting_results(branch: Phase[Any]) -> Condition:
@@ -91,6 +112,15 @@ class Requirements:
         self.phases = phases
         self.outcomes = Outcomes([self._describe(phase) for phase in phases])
 
+    @cached_property
+    def enforced(self) -> Enforced:
+        """The outcomes that the state machine permits."""
+        return Enforced([self._describe_stored(phase) for phase in self.phases])
+
+    def of_test(self, test: Condition) -> Requirement:
+        """Return the requirement that the results make this condition true."""
+        return Requirement(self.outcomes.must_hold(test), self.enforced.must_hold(test), test)
+
     def indices(self, listed: Iterable[Phase[Any] | str]) -> list[PhaseIndex]:
         """Return the indices of the listed phases that are defined."""
         return [phase.index for phase in resolve_phases(listed, self.phases)]
@@ -117,18 +147,20 @@ class Requirements:
             yield from self.shared_by_arms(previous)
             if previous._wait is not None:
                 ends_unmet = join_any(part for part in _list_refutations(previous) if part != NEVER)
-                yield Requirement(self.outcomes.must_hold(ends_unmet), ends_unmet)
+                yield self.of_test(ends_unmet)
                 return
             refuted, needed = opposite(test), set.union(*tested_phases([test]))
-            if previous._stated.is_three_valued and previous.settings.run_if_skipped:
-                # Its tests of phases without a result are false, but a function that has failed decides nothing.
-                needed = {index for index in needed if self.phases[index]._stated.test is not None}
-            elif previous._stated.is_three_valued:
+            # A function that has failed decides nothing, with any rules and options.
+            is_function = any(
+                other._stated.test is not None for other in self.phases if other.index in needed
+            )
+            if previous._stated.is_three_valued and previous.settings.run_if_skipped and not is_function:
+                needed = set()  # Its tests of phases without a result are false.
+            elif previous._stated.is_three_valued or is_function:
                 refuted = without_negated_comparisons(refuted)
                 _, needed = tested_phases([refuted])
             yield from map(self._has_value, sorted(needed))
-            for term in conjuncts(refuted):
-                yield Requirement(self.outcomes.must_hold(term), term)
+            yield from map(self.of_test, conjuncts(refuted))
 
     def gates_of(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield what the phase needs from the phases that it names, whether or not it is skipped without that."""
@@ -142,10 +174,10 @@ class Requirements:
         # A false test stops a phase that cannot be skipped only by failing it.
         left_to_condition = tested if can_be_skipped(phase) else set()
         insisted, is_met = self.indices(stated.insisted), outcomes.may_hold(stated.condition)
-        is_met_untrusted = outcomes.untrusted.may_hold(stated.condition)
+        is_met_on_chain = all_hold(map(self.enforced.must_hold, decided_terms(stated.condition)))
         for gate in self.indices(stated.after):
             need = self._is_not_skipped(gate, phase)
-            is_implied = is_met.implies(need.holds) and is_met_untrusted.implies(need.holds_untrusted)
+            is_implied = is_met.implies(need.holds) and is_met_on_chain.implies(need.least)
             if gate not in left_to_condition or (gate in insisted and not is_implied):
                 yield need
         # A negated test would hold without a value.
@@ -153,12 +185,14 @@ class Requirements:
 
     def needs_of_function(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield the results without which the condition's function does not run."""
-        outcomes = self.outcomes
         checked = self.indices(phase._stated.checked)
         for index in self.indices(phase._stated.required):
             others = self._excluding(index, checked)
-            holds = outcomes[index].has_value | any_holds(~outcomes[other].is_skipped for other in others)
-            yield Requirement(holds, join_any(map(HasResult, (index, *others))), index)
+            holds, least = (
+                view[index].has_value | any_holds(~view[other].is_skipped for other in others)
+                for view in (self.outcomes, self.enforced)
+            )
+            yield Requirement(holds, least, join_any(map(HasResult, (index, *others))), index)
 
     def _is_not_skipped(self, gate: PhaseIndex, phase: Phase[Any]) -> Requirement:
         """Return the need for a phase that this one lists, or for an alternative to it that this one names.
@@ -170,9 +204,10 @@ class Requirements:
         if gate not in named:
             named = self.indices((*stated.after, *stated.required, *stated.checked))
         either = sorted({gate, *self._excluding(gate, named)})
-        holds = any_holds(~self.outcomes[index].is_skipped for index in either)
-        holds_untrusted = any_holds(~self.outcomes.untrusted[index].is_skipped for index in either)
-        return Requirement(holds, join_any(map(HasResult, either)), gate, holds_untrusted)
+        holds, least = (
+            any_holds(~view[index].is_skipped for index in either) for view in (self.outcomes, self.enforced)
+        )
+        return Requirement(holds, least, join_any(map(HasResult, either)), gate)
 
     def _excluding(self, index: PhaseIndex, others: Iterable[PhaseIndex]) -> list[PhaseIndex]:
         if self.outcomes.is_taken(index) is FALSE:
@@ -185,26 +220,33 @@ class Requirements:
         ]
 
     def _has_value(self, index: PhaseIndex) -> Requirement:
-        return Requirement(self.outcomes[index].has_value, HasResult(index), index)
+        return Requirement(
+            self.outcomes[index].has_value, self.enforced[index].has_value, HasResult(index), index
+        )
 
-    def _describe(self, phase: Phase[Any]) -> Step:
+    def _describe_stored(self, phase: Phase[Any]) -> StoredStep:
         on_failure = phase.settings.on_failure
         policy = POLICIES.get(on_failure) if isinstance(on_failure, str) else None
         fallbacks = self.indices([on_failure]) if policy is None else []
         waiter = phase._wait.waiter if phase._wait else None
-        return Step(
+        return StoredStep(
             (*self.indices(phase.settings.after), *([] if waiter is None else [waiter])),
-            known_condition(phase),
+            condition_on_chain(phase),
             phase.skip_if_unmet,
             phase.trigger_mode is TriggerMode.SOURCE,
             FailurePolicy.FALLBACK if policy is None else policy,
             fallbacks[0] if fallbacks else None,
+        )
+
+    def _describe(self, phase: Phase[Any]) -> Step:
+        return Step(
+            *self._describe_stored(phase)._replace(condition=known_condition(phase)),
             stored_range(phase),
             is_placeholder_if_unmet=phase._gate is not None,
             returns=phase._returns,
             is_computed=phase.when is not None,
             wait=phase._wait.form if phase._wait else None,
-            waiter=waiter,
+            waiter=phase._wait.waiter if phase._wait else None,
             awaits=phase._awaits,
             must_come=any(
                 each._wait and each._wait.waiter == phase.index and each._wait.must_come

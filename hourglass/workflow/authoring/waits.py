@@ -16,12 +16,18 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import BranchWait, Phase
-from hourglass.workflow.authoring.decisions import build_bool_phase, returned_true
+from hourglass.workflow.authoring.decisions import build_bool_phase
 from hourglass.workflow.authoring.earlier_events import awaited_events
 from hourglass.workflow.authoring.effects import find_dependent_effect, is_alternative
 from hourglass.workflow.authoring.function_values import DEFAULT_TIMEOUT_S
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition, with_fallbacks
-from hourglass.workflow.authoring.requirements import Requirements, known_condition, refuting_results
+from hourglass.workflow.authoring.requirements import (
+    Requirements,
+    condition_on_chain,
+    known_condition,
+    refuting_results,
+    tests_before_wait,
+)
 from hourglass.workflow.authoring.triggers import number_range
 from hourglass.workflow.conditions.forms import conjuncts, join_all
 from hourglass.workflow.conditions.formulas import FALSE, any_holds
@@ -34,7 +40,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TriggerError,
 )
 from hourglass.workflow.conditions.trigger_encoding import encode
-from hourglass.workflow.conditions.waiting import assuming_waits, is_left_to_operators
+from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, SKIPPABLE_MARKER, PhaseDefinition
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import PhaseIndex
@@ -160,7 +166,7 @@ def _after_wait(compiled: PhaseDefinition, branch: Phase[Any], waiter: Phase[boo
     return replace(
         compiled,
         timeout_s=DEFAULT_TIMEOUT_S,
-        trigger_condition=encode(returned_true(waiter)),
+        trigger_condition=encode(condition_on_chain(branch) or Always()),
         metadata=compiled.metadata + ended.encode(),
     )
 
@@ -178,7 +184,7 @@ def _awaited_part(condition: Condition | None) -> Condition:
 def _encode_gates(branch: Phase[Any]) -> bytes:
     """Return the tests of results without which the branch's wait cannot end."""
     try:
-        return encode(assuming_waits(known_condition(branch) or Always(), True))
+        return encode(tests_before_wait(branch))
     except TriggerError as error:
         raise DefinitionError(f"phase {branch.name!r}: {error.detail}", error.rule) from error
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from typing import NamedTuple
 
 from hourglass.workflow.conditions.formulas import (
@@ -81,11 +80,10 @@ SUCCEEDS = Outcome(TRUE, TRUE, FALSE, FALSE)
 
 
 class Outcomes:
-    """The outcomes of a workflow's phases. A fallback that is not defined yet is taken to succeed."""
+    """The outcomes if all operators follow the workflow's code. Only `Enforced` may justify a shorter test."""
 
-    def __init__(self, steps: Sequence[Step], trusts_observations: bool = True) -> None:
+    def __init__(self, steps: Sequence[Step]) -> None:
         self.steps = steps
-        self._trusts_observations = trusts_observations
         self._outcomes: dict[PhaseIndex, Outcome] = {}
         self._reached: dict[PhaseIndex, Formula] = {}
         self._primaries = {step.fallback: PhaseIndex(index) for index, step in enumerate(steps)}
@@ -106,13 +104,6 @@ class Outcomes:
                 for phase in definition.phases
             ]
         )
-
-    @cached_property
-    def untrusted(self) -> "Outcomes":
-        """The outcomes if an observation's operators may ignore its gate, which the state machine cannot enforce."""
-        if not any(step.is_placeholder_if_unmet for step in self.steps):
-            return self
-        return Outcomes(self.steps, trusts_observations=False)
 
     def __getitem__(self, index: PhaseIndex) -> Outcome:
         if index not in self._outcomes:
@@ -223,6 +214,9 @@ class Outcomes:
             return self._comes_to_hold(index, step.condition)
         return self.may_hold(step.condition)
 
+    def _of_undefined_fallback(self, primary: PhaseIndex) -> Outcome:
+        return SUCCEEDS
+
     def _resolve(self, index: PhaseIndex) -> Outcome:
         step = self.steps[index]
         is_failure_final = step.on_failure is FailurePolicy.FAIL_EXECUTION
@@ -232,8 +226,6 @@ class Outcomes:
         wait_ends = ~is_decided & self.may_hold(step.condition) & within(Variable(index, "wait ends"), 1, 1)
         if step.wait is not None:
             is_decided, wait_ends = self._starts_handler(index), FALSE
-        if step.is_placeholder_if_unmet and not self._trusts_observations:
-            is_decided = within(Variable(index, "observes"), 1, 1)
         # Only a triggered wait can start its fallback.
         can_fall_back = step.awaits_source and step.on_failure is FailurePolicy.FALLBACK
         has_value = is_decided & succeeds | (wait_ends & succeeds if can_fall_back else wait_ends)
@@ -246,7 +238,7 @@ class Outcomes:
             is_stored = self.may_hold(step.condition)
         if step.on_failure is not FailurePolicy.FALLBACK:
             return Outcome(has_value, is_stored, is_skipped, fails if is_failure_final else FALSE, fails)
-        fallback = SUCCEEDS if step.fallback is None else self[step.fallback]
+        fallback = self._of_undefined_fallback(index) if step.fallback is None else self[step.fallback]
         has_value |= fails & fallback.has_value
         return Outcome(
             has_value,

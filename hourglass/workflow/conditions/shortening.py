@@ -1,9 +1,10 @@
 """Finds a short condition for a formula, because the state machine stores only about seven tests for a phase."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from hourglass.workflow.conditions.enforced import Enforced
 from hourglass.workflow.conditions.forms import is_number, join_all, join_any
-from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold, any_holds
+from hourglass.workflow.conditions.formulas import FALSE, Formula, Variable, all_hold, any_holds, within
 from hourglass.workflow.conditions.outcomes import MIN_VALUE, NO_WORD, VALUE, Outcomes
 from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -17,23 +18,54 @@ from hourglass.workflow.identifiers import PhaseIndex
 
 Tests = dict[Formula, Condition]
 Clauses = list[list[Formula]]
+IS_HONEST = within(Variable(-1, "operators follow the code"), 1, 1)
 
 
 def shorten(
-    wanted: Formula,
-    possible: Formula,
-    phases: Sequence[PhaseIndex],
+    terms: Iterable[Condition],
+    kept: Iterable[Condition],
+    dependencies: Sequence[PhaseIndex],
     outcomes: Outcomes,
-    is_allowed: Callable[[Condition], bool] = lambda _: True,
+    enforced: Enforced,
+    is_allowed: Callable[[Condition], bool],
 ) -> Condition | None:
-    """Return a condition on these phases' results that equals `wanted` wherever `possible` holds.
+    """Return a condition that the state machine finds true exactly with all the terms, unless a kept one is false.
 
-    The search is greedy, so a shorter condition may exist. Returns None if the results cannot tell.
+    `outcomes` only suggests tests.
     `is_allowed` selects the tests that the condition may have, and must accept a test together with its negation.
     """
+    wanted = all_hold(map(enforced.must_hold, terms))
+    possible = enforced.reaches(dependencies) & all_hold(map(enforced.may_hold, kept))
+    tests = filter(is_allowed, _list_tests(wanted, dependencies, outcomes, enforced))
+    return _search(wanted, possible, ((enforced.must_hold(test), test) for test in tests))
+
+
+def find_test(
+    meant: Formula, least: Formula, dependencies: Sequence[PhaseIndex], outcomes: Outcomes, enforced: Enforced
+) -> Condition | None:
+    """Return a condition that equals `meant` in `outcomes`, and implies `least` whatever operators sign."""
+
+    def by_honesty(if_honest: Formula, otherwise: Formula) -> Formula:
+        return IS_HONEST & if_honest | ~IS_HONEST & otherwise
+
+    tests = _list_tests(by_honesty(meant, least), outcomes.ancestors(dependencies), outcomes, enforced)
+    return _search(
+        IS_HONEST & meant,
+        by_honesty(outcomes.reaches(dependencies), enforced.reaches(dependencies) & ~least),
+        ((by_honesty(outcomes.must_hold(test), enforced.must_hold(test)), test) for test in tests),
+    )
+
+
+def _search(
+    wanted: Formula, possible: Formula, offered: Iterable[tuple[Formula, Condition]]
+) -> Condition | None:
+    """Return a condition of the offered tests that equals `wanted` wherever `possible` holds.
+
+    The search is greedy, so a shorter condition may exist. Returns None if the tests cannot tell.
+    """
     tests: Tests = {}
-    for test in filter(is_allowed, _list_tests(wanted, phases, outcomes)):
-        tests.setdefault(outcomes.must_hold(test) & possible, test)
+    for holds, test in offered:
+        tests.setdefault(holds & possible, test)
     conjunction = _find_clauses(wanted & possible, possible, tests)
     negation = _find_clauses(~wanted & possible, possible, tests)
     if conjunction is None or negation is None:
@@ -43,23 +75,22 @@ def shorten(
     return join_any(join_all(tests[~test & possible] for test in clause) for clause in negation)
 
 
-def _list_tests(wanted: Formula, phases: Sequence[PhaseIndex], outcomes: Outcomes) -> Iterator[Condition]:
+def _list_tests(
+    wanted: Formula, phases: Sequence[PhaseIndex], outcomes: Outcomes, enforced: Enforced
+) -> Iterator[Condition]:
     """Yield the tests to choose from, with the opposite of each. Of equivalent tests, the first is used."""
-    # What follows a wait tests its value even if that must be True, so that no certified False could start it.
-    plain: list[Condition] = [
-        ResultCompare(index, Comparison.EQUAL, 1) for index in phases if outcomes.steps[index].must_come
-    ]
-    plain += [HasResult(index) for index in phases]
-    plain += [is_number(index) for index in phases if outcomes.steps[index].wait is WaitForm.PLACEHOLDER]
-    formulas = wanted, *(outcomes[index].has_value for index in phases)
+    steps = outcomes.steps
+    plain: list[Condition] = [HasResult(index) for index in phases]
+    plain += [is_number(index) for index in phases if steps[index].wait is WaitForm.PLACEHOLDER]
+    formulas = wanted, *(view[index].has_value for view in (outcomes, enforced) for index in phases)
     choices = {node for formula in formulas for node in formula.walk() if node.variable.name == VALUE}
     bounds = {(PhaseIndex(node.variable.phase), bound) for node in choices for bound in node.bounds}
-    bounds |= {
-        (index, 1) for index in phases if outcomes.steps[index].returns or outcomes.steps[index].awaits
-    }
+    bounds |= {(index, 1) for index in phases if steps[index].returns or steps[index].awaits}
     for index, bound in sorted(pair for pair in bounds if pair[0] in phases):
         if bound == NO_WORD:
-            plain.append(ResultCompare(index, Comparison.AT_LEAST, MIN_VALUE))
+            # Both tests hold for every word, but agents take the second for `found` of a stream.
+            is_idle = ResultCompare(index, Comparison.AT_LEAST, MIN_VALUE)
+            plain.append(is_number(index) if NO_WORD not in steps[index].values else is_idle)
             continue
         kinds = Comparison.EQUAL, Comparison.NOT_EQUAL, Comparison.AT_LEAST, Comparison.LESS
         plain += [ResultCompare(index, kind, bound) for kind in kinds]
