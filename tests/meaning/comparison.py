@@ -13,6 +13,7 @@ from meaning.programs import Compare, Found, leaves
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.gate_checks import find_faults
+from hourglass.workflow.authoring.published_gates import are_alternatives
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.rules import Rules, pin_rules
@@ -86,6 +87,9 @@ async def _compare(machine, source, interpreter, rules, random, paths, execution
     except DefinitionError as error:
         _check_refusal(error.detail, interpreter, rules, is_ordinary=paths is not None)
         return
+    interpreter.were_alternatives = lambda first, second: are_alternatives(
+        getattr(module, first).index, getattr(module, second).index, module.flow.phases
+    )
     if rules >= Rules.CHECKED:
         assert [name for name in steps if not interpreter.can_run(name)] == [], "loads, but can never run"
     elif module.flow._is_corrected:

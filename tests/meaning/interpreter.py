@@ -38,6 +38,8 @@ class Interpreter:
     def __init__(self, steps, has_rules_2=True):
         self.steps, self.has_rules_2 = {step.name: step for step in steps}, has_rules_2
         self.fallbacks = {step.on_failure for step in steps} & self.steps.keys()
+        self.were_alternatives = lambda _first, _second: True
+        """Whether release 0.9.0 joins a phase that can never run with another. The caller knows that release."""
         for method in ("excludes", "is_guarded", "waits_for", "sample_values"):
             setattr(self, method, cache(getattr(self, method)))
 
@@ -193,7 +195,10 @@ class Interpreter:
         def has_alternative(name, among):
             if self.excludes(name, name):  # It can never run.
                 among = [
-                    other for other in among if self.is_guarded(other) or skips_if_unmet(self.steps[other])
+                    other
+                    for other in among
+                    if (self.is_guarded(other) or skips_if_unmet(self.steps[other]))
+                    and self.were_alternatives(name, other)
                 ]
             return any(
                 other != name and ends[other] != SKIPPED and self.excludes(name, other) for other in among

@@ -401,7 +401,16 @@ async def test_a_delivery_after_found_in_code_still_loads_in_a_corrected_workflo
         await check_paths(flow, {4: "small"})
 
 
-@pytest.mark.parametrize("last", ["join([never, n])", "when(n > 1, after=[never])"])
+@pytest.mark.parametrize(
+    "last",
+    [
+        "join([never, n])",
+        "when(n > 1, after=[never])",
+        "when(n > 1); joined = join([never, last])",
+        "when(n < 4); joined = join([never, last])",
+        "otherwise(never); joined = join([never, last])",
+    ],
+)
 def test_a_phase_after_one_that_can_never_run_keeps_its_published_definition(last):
     phases = (
         f"small = conditional(when=n < 5, timeout=60); never = when(n > 10, after=[small]); last = {last}"
@@ -410,6 +419,16 @@ def test_a_phase_after_one_that_can_never_run_keeps_its_published_definition(las
         published = load(phases).flow.compile()
     with following(Rules.UNSTATED):
         assert load(phases).flow.compile() == published
+
+
+@pytest.mark.parametrize(("other", "ran"), [("n > 1", "other"), ("n < 4", "other last")])
+@on_virtual_time
+async def test_only_a_contrary_branch_stands_in_for_one_that_can_never_run(other, ran):
+    phases = "small = conditional(when=n < 5, timeout=60); never = when(n > 10, after=[small])"
+    nested = f"{NESTED}; inner = join([extreme, moderate]); outer = join([inner, low])"
+    with following(Rules.UNSTATED):
+        flow = load(f"{nested}; {phases}; other = when({other}); last = join([never, other])").flow
+        await check_paths(flow, {3: f"low outer small {ran}"})
 
 
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):

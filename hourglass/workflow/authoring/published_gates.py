@@ -97,6 +97,12 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     )
 
 
+def are_alternatives(first: PhaseIndex, second: PhaseIndex, phases: Phases) -> bool:
+    """Return True if release 0.9.0 lets the second phase stand in for the first in a join."""
+    conditions = [_condition_for_exclusion(other) for other in phases]
+    return _may_be_skipped(phases[second], phases) and exclude_each_other(first, second, conditions)
+
+
 def _required_by_code(phase: Phase[Any], conditions: Sequence[Condition | None]) -> set[PhaseIndex]:
     """Return the phases without whose result a condition that only code can check is false or meaningless."""
     tested, negated = tested_phases(terms := _terms_in_code(phase))

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from hourglass.workflow.authoring import published_gates
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.comparisons import stored_range
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, stored_condition
@@ -211,9 +212,9 @@ class Requirements:
 
     def _excluding(self, index: PhaseIndex, others: Iterable[PhaseIndex]) -> list[PhaseIndex]:
         if self.outcomes.is_taken(index) is FALSE:
-            # A phase that can never run excludes every other, but one that cannot be skipped is no alternative.
+            # A phase that can never run excludes every other. It loads only for projects of release 0.9.0.
             others = [
-                other for other in others if self.phases[other]._branch or self.phases[other].skip_if_unmet
+                other for other in others if published_gates.are_alternatives(index, other, self.phases)
             ]
         return [
             other for other in others if other != index and self.outcomes.exclude_each_other(index, other)
