@@ -325,6 +325,15 @@ def test_an_alternative_to_a_wait_that_must_come_needs_a_test_that_can_be_false(
         load(f"big = when(n > 5); {phases}; rest = otherwise(wait)").flow.compile()
 
 
+@pytest.mark.parametrize("last", ["otherwise(small)", "otherwise(small, when=lambda ctx: ctx.result(n) > 7)"])
+def test_no_later_arm_may_need_a_lapsed_delivery(latest_rules, last):
+    delivers = f"timeout=60, deliver_to={FORWARDER!r}"
+    wait = f"pay = immediate({delivers}); wait = when(all_of(n >= 5, delivered(pay)), {delivers})"
+    load(f"{wait}; small = otherwise(wait, when=n < 3); refund = {last}").flow.compile()
+    with pytest.raises(DefinitionError, match="'wait' can have no `otherwise` like 'refund'"):
+        load(f"{wait}; small = otherwise(wait, when=n < 5); refund = {last}").flow.compile()
+
+
 @on_virtual_time
 async def test_a_long_chain_of_functions_does_not_repeat_its_tests_in_every_arm(rules):
     """With 19 kB of conditions, its registration took 17.7 million gas, which is more than a transaction can have."""

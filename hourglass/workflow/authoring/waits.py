@@ -30,7 +30,7 @@ from hourglass.workflow.authoring.requirements import (
 )
 from hourglass.workflow.authoring.triggers import number_range
 from hourglass.workflow.conditions.forms import conjuncts, join_all
-from hourglass.workflow.conditions.formulas import FALSE, any_holds
+from hourglass.workflow.conditions.formulas import FALSE
 from hourglass.workflow.conditions.lapsing import Lifetimes, can_lapse, find_wait_lifetimes, list_least_waits
 from hourglass.workflow.conditions.stored_waits import EndedWait, StoredWait, WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -144,19 +144,25 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
 
 def _check_alternative(branch: Phase[Any], effect: Phase[Any], phases: Phases) -> None:
     """Raise DefinitionError for an `otherwise` that could run only if a delivery lapsed before this effect."""
-    alternatives = [other.index for other in phases if is_alternative(other, branch)]
-    if branch.when is not None or not alternatives:
+    arms = [branch]
+    for arm in arms:  # the list grows
+        arms += [other for other in phases if is_alternative(other, arm)]
+    if branch.when is not None or len(arms) == 1:
         return
     lifetimes = find_wait_lifetimes([(other.index, b"") for other in phases], precedes_effect=True)
     if can_lapse(_awaited_part(known_condition(branch)), lifetimes):
         return
     outcomes = Requirements(phases).outcomes
-    if any_holds(map(outcomes.runs, alternatives)) & outcomes.must_hold(refuting_results(branch)) is FALSE:
-        raise DefinitionError(
-            f"phase {branch.name!r} can have no `otherwise`: a late delivery must not decide whether {effect.name!r} "
-            "acts, so its `timeout` does not end the wait. To give up at some time, return a limit from a function, "
-            "as in `lambda ctx: all_of(delivered(pay), not_(at_time(ctx.deadline)))`."
-        )
+    is_refuted = outcomes.must_hold(refuting_results(branch))
+    # A branch's function runs as a phase before it, which an error should not name.
+    for arm in (arm for arm in arms[1:] if arm._stated.test is None):
+        if outcomes.runs(arm.index) & is_refuted is FALSE:
+            raise DefinitionError(
+                f"phase {branch.name!r} can have no `otherwise` like {arm.name!r}: a late delivery must not decide "
+                f"whether {effect.name!r} acts, so its `timeout` does not end the wait. To give up at some time, "
+                "return a limit from a function, as in "
+                "`lambda ctx: all_of(delivered(pay), not_(at_time(ctx.deadline)))`."
+            )
 
 
 def _after_wait(compiled: PhaseDefinition, branch: Phase[Any], waiter: Phase[bool]) -> PhaseDefinition:
