@@ -410,6 +410,30 @@ async def test_a_delivery_after_found_in_code_still_loads_in_a_corrected_workflo
         await check_paths(flow, {4: "small"})
 
 
+def test_a_delivery_after_found_in_code_must_list_the_searched_branch(latest_rules):
+    searched = "@flow.when(result_equals(n, 3))\nasync def searched(ctx: Context) -> list[int]: ...\n"
+    phases = (
+        "some = conditional(when=found(searched), run_if_skipped=True); "
+        f"pay = immediate(timeout=60, after=[some], deliver_to={FORWARDER!r})"
+    )
+    with pytest.raises(DefinitionError, match="even if 'searched'"):
+        load(phases, helpers=searched).flow.compile()
+
+
+def test_found_of_a_list_in_another_workflow_is_named(rules):
+    other = "other = Workflow('other', operator_set=1, threshold='67%')\n" + "".join(
+        f"@other.immediate(timeout=60)\nasync def o{at}(ctx: Context) -> list[int]: ...\n" for at in range(5)
+    )
+    flow = load(
+        f"pay = conditional(when=found(o4), timeout=60, deliver_to={FORWARDER!r})", helpers=other
+    ).flow
+    if rules is Rules.UNSTATED:
+        assert "foreign_phase" in list_findings(flow)
+    else:
+        with pytest.raises(DefinitionError, match="workflow 'other'"):
+            flow.compile()
+
+
 @pytest.mark.parametrize(
     "last",
     [

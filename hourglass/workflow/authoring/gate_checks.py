@@ -218,9 +218,11 @@ def ignored_gates(phase: Phase[Any], requirements: Requirements) -> list[Phase[A
                 (need.gate, need.holds) for need in requirements.gates_of(current) if need.gate is not None
             }
         goes_on = outcomes.runs(current.index) if current is phase else outcomes.is_taken(current.index)
-        if isinstance(current.when, NonEmptyResult):
-            # The definition stores only a placeholder for this test, which is false without a result.
-            goes_on &= outcomes[current.when.phase_index].has_value
+        if isinstance(current.when, NonEmptyResult) and not current._stated.is_three_valued:
+            # Release 0.9.0 relies on this test being false without a result, although only operators make it.
+            goes_on &= all_hold(
+                outcomes[index].has_value for index in requirements.indices(current._stated.required)
+            )
         return frozenset((gate, holds) for gate, holds in ignored if not goes_on.implies(holds))
 
     gates = set() if phase.settings.run_if_skipped else {gate for gate, _ in ignored_by(phase)}
