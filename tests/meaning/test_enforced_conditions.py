@@ -212,7 +212,7 @@ def check_start(step, execution, module, interpreter):
         return  # It keeps the condition of release 0.9.0, which is right if operators follow the code.
     # The phase's own operators evaluate a condition that is too long, and all of a `conditional`'s view call.
     for added in module.flow.phases[: phase.index]:
-        if added.name == f"{step.name}_condition" and added._returns is not None:
+        if added.name.startswith(f"{step.name}_") and added._returns is not None:
             inputs = execution.read(execution.phases[added.index].dependencies)
             if not evaluate_from_results(added._returns, inputs):
                 return

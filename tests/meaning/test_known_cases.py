@@ -127,6 +127,14 @@ CASES = {
         f"hit = when(any_of({', '.join(f'result_equals(n, {3 * at})' for at in range(8))})); miss = otherwise(hit)",
         {0: "hit", 21: "hit", 20: "miss"},
     ),
+    "a function after a condition that is too long to store": (
+        "int",
+        (
+            f"hit = when(any_of({', '.join(f'result_equals(n, {3 * at})' for at in range(8))})); "
+            "odd = otherwise(hit, when=lambda ctx: ctx.result(n) % 2 == 1); miss = otherwise(odd)"
+        ),
+        {21: "hit", 19: "odd", 20: "miss"},
+    ),
     "a uint256 below a constant": (
         "Uint256",
         "liquidate = when(result_below(n, 10**18)); healthy = when(n >= 10**18)",

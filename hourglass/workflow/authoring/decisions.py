@@ -28,15 +28,19 @@ from hourglass.workflow.rules import Rules
 from hourglass.workflow.validation import MAX_NAME_BYTES
 
 SUFFIX = "_condition"
+PATH_SUFFIX = "_path_condition"
+"""For the decision of a branch whose function has taken the usual name."""
 
 
-def build_decision(branch: Phase[Any], condition: Condition) -> Phase[bool]:
+def build_decision(branch: Phase[Any], condition: Condition, earlier: Phases) -> Phase[bool]:
     """Return a phase that evaluates a condition on results, which is too long for the state machine."""
 
     async def decide(ctx: Context) -> bool:
         return evaluate_from_results(condition, ctx.results.items()) is True
 
     decision = build_bool_phase(branch, decide)
+    if any(other.name == decision.name and other._stated.test is not None for other in earlier):
+        decision = build_bool_phase(branch, decide, PATH_SUFFIX)
     return replace(decision, settings=replace(decision.settings, run_if_skipped=True), _returns=condition)
 
 

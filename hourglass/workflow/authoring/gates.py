@@ -176,7 +176,7 @@ def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool, must_run: bool 
         return [min(spelled, key=lambda each: len(each.trigger_condition))]
     waits = [term for term in conjuncts(own) if is_left_to_operators(term)]
     too_long = join_all([*terms, *(term for term in conjuncts(own) if term not in waits)])
-    decision = build_decision(_reading(phase, too_long, earlier), too_long)
+    decision = build_decision(_reading(phase, too_long, earlier), too_long, earlier)
     following = replace(phase, index=PhaseIndex(phase.index + 1))
     condition = join_all([returned_true(decision), *waits])
     try:
