@@ -127,6 +127,14 @@ CASES = {
         f"hit = when(any_of({', '.join(f'result_equals(n, {3 * at})' for at in range(8))})); miss = otherwise(hit)",
         {0: "hit", 21: "hit", 20: "miss"},
     ),
+    "a function after a condition that is too long to store": (
+        "int",
+        (
+            f"hit = when(any_of({', '.join(f'result_equals(n, {3 * at})' for at in range(8))})); "
+            "odd = otherwise(hit, when=lambda ctx: ctx.result(n) % 2 == 1); miss = otherwise(odd)"
+        ),
+        {21: "hit", 19: "odd", 20: "miss"},
+    ),
     "a uint256 below a constant": (
         "Uint256",
         "liquidate = when(result_below(n, 10**18)); healthy = when(n >= 10**18)",
@@ -325,6 +333,15 @@ def test_an_alternative_to_a_wait_that_must_come_needs_a_test_that_can_be_false(
         load(f"big = when(n > 5); {phases}; rest = otherwise(wait)").flow.compile()
 
 
+@pytest.mark.parametrize("last", ["otherwise(small)", "otherwise(small, when=lambda ctx: ctx.result(n) > 7)"])
+def test_no_later_arm_may_need_a_lapsed_delivery(latest_rules, last):
+    delivers = f"timeout=60, deliver_to={FORWARDER!r}"
+    wait = f"pay = immediate({delivers}); wait = when(all_of(n >= 5, delivered(pay)), {delivers})"
+    load(f"{wait}; small = otherwise(wait, when=n < 3); refund = {last}").flow.compile()
+    with pytest.raises(DefinitionError, match="'wait' can have no `otherwise` like 'refund'"):
+        load(f"{wait}; small = otherwise(wait, when=n < 5); refund = {last}").flow.compile()
+
+
 @on_virtual_time
 async def test_a_long_chain_of_functions_does_not_repeat_its_tests_in_every_arm(rules):
     """With 19 kB of conditions, its registration took 17.7 million gas, which is more than a transaction can have."""
@@ -401,7 +418,40 @@ async def test_a_delivery_after_found_in_code_still_loads_in_a_corrected_workflo
         await check_paths(flow, {4: "small"})
 
 
-@pytest.mark.parametrize("last", ["join([never, n])", "when(n > 1, after=[never])"])
+def test_a_delivery_after_found_in_code_must_list_the_searched_branch(latest_rules):
+    searched = "@flow.when(result_equals(n, 3))\nasync def searched(ctx: Context) -> list[int]: ...\n"
+    phases = (
+        "some = conditional(when=found(searched), run_if_skipped=True); "
+        f"pay = immediate(timeout=60, after=[some], deliver_to={FORWARDER!r})"
+    )
+    with pytest.raises(DefinitionError, match="even if 'searched'"):
+        load(phases, helpers=searched).flow.compile()
+
+
+def test_found_of_a_list_in_another_workflow_is_named(rules):
+    other = "other = Workflow('other', operator_set=1, threshold='67%')\n" + "".join(
+        f"@other.immediate(timeout=60)\nasync def o{at}(ctx: Context) -> list[int]: ...\n" for at in range(5)
+    )
+    flow = load(
+        f"pay = conditional(when=found(o4), timeout=60, deliver_to={FORWARDER!r})", helpers=other
+    ).flow
+    if rules is Rules.UNSTATED:
+        assert "foreign_phase" in list_findings(flow)
+    else:
+        with pytest.raises(DefinitionError, match="workflow 'other'"):
+            flow.compile()
+
+
+@pytest.mark.parametrize(
+    "last",
+    [
+        "join([never, n])",
+        "when(n > 1, after=[never])",
+        "when(n > 1); joined = join([never, last])",
+        "when(n < 4); joined = join([never, last])",
+        "otherwise(never); joined = join([never, last])",
+    ],
+)
 def test_a_phase_after_one_that_can_never_run_keeps_its_published_definition(last):
     phases = (
         f"small = conditional(when=n < 5, timeout=60); never = when(n > 10, after=[small]); last = {last}"
@@ -410,6 +460,16 @@ def test_a_phase_after_one_that_can_never_run_keeps_its_published_definition(las
         published = load(phases).flow.compile()
     with following(Rules.UNSTATED):
         assert load(phases).flow.compile() == published
+
+
+@pytest.mark.parametrize(("other", "ran"), [("n > 1", "other"), ("n < 4", "other last")])
+@on_virtual_time
+async def test_only_a_contrary_branch_stands_in_for_one_that_can_never_run(other, ran):
+    phases = "small = conditional(when=n < 5, timeout=60); never = when(n > 10, after=[small])"
+    nested = f"{NESTED}; inner = join([extreme, moderate]); outer = join([inner, low])"
+    with following(Rules.UNSTATED):
+        flow = load(f"{nested}; {phases}; other = when({other}); last = join([never, other])").flow
+        await check_paths(flow, {3: f"low outer small {ran}"})
 
 
 def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):

@@ -109,6 +109,9 @@ def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rule
     actual = possible & outcomes.may_hold(known_condition(phase))
     is_enforced = phase._branch is not None and can_be_skipped(phase)
     unmet = [need.gate for need in needs if not (actual if is_enforced else possible).implies(need.holds)]
+    if is_enforced and rules >= Rules.CHECKED and not PLANS[phase.phase_type].observes:
+        permitted = _permits_start(phase, requirements)
+        unmet += [need.gate for need in needs if not permitted.implies(need.least)]
     if not unmet and (actual is wanted or not is_enforced):
         return
     gate = phases[next((index for index in unmet if index is not None), phase.index)]
@@ -116,6 +119,15 @@ def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rule
     if gate is phase:
         subject = f"phase {phase.name!r} would be skipped in the wrong cases."
     yield Fault(phase, "ignores_skip", f"{subject} {_advise(phase, gate)}")
+
+
+def _permits_start(phase: Phase[Any], requirements: Requirements) -> Formula:
+    """Return the formula of `Enforced` that the phase can start, if its own operators evaluate a long condition."""
+    first = phase.index if phase._wait is None or phase._wait.waiter is None else phase._wait.waiter
+    enforced = requirements.enforced
+    too_long = requirements.phases[first - 1]._returns if first else None
+    possible = enforced.reaches(requirements.indices(phase.settings.after))
+    return possible & enforced.may_hold(known_condition(phase)) & enforced.may_hold(too_long)
 
 
 def _find_foreign_tests(phase: Phase[Any]) -> Iterator[Fault]:
@@ -206,9 +218,11 @@ def ignored_gates(phase: Phase[Any], requirements: Requirements) -> list[Phase[A
                 (need.gate, need.holds) for need in requirements.gates_of(current) if need.gate is not None
             }
         goes_on = outcomes.runs(current.index) if current is phase else outcomes.is_taken(current.index)
-        if isinstance(current.when, NonEmptyResult):
-            # The definition stores only a placeholder for this test, which is false without a result.
-            goes_on &= outcomes[current.when.phase_index].has_value
+        if isinstance(current.when, NonEmptyResult) and not current._stated.is_three_valued:
+            # Release 0.9.0 relies on this test being false without a result, although only operators make it.
+            goes_on &= all_hold(
+                outcomes[index].has_value for index in requirements.indices(current._stated.required)
+            )
         return frozenset((gate, holds) for gate, holds in ignored if not goes_on.implies(holds))
 
     gates = set() if phase.settings.run_if_skipped else {gate for gate, _ in ignored_by(phase)}
