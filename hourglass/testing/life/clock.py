@@ -16,6 +16,7 @@ DECIDE_AT_S = 9
 """The second of a slot at which a skip is decided. Nodes have answered the slot's block by then."""
 TIMER_GRACE_S = 2
 """The time that a request in flight keeps across a skip."""
+SAME_MOMENT_S = 0.001
 
 
 async def _find_no_timers() -> Sequence[float]:
@@ -58,6 +59,11 @@ class Clock:
     async def sleep(self, seconds: float) -> None:
         """Sleep as `until` does."""
         await self.until(loop_time() + seconds)
+
+    async def catch_up(self) -> None:
+        """Return once the block that is due at this very moment, if any, has been mined."""
+        if BLOCK_S * (self.ledger.blocks.head + 1) <= loop_time() + SAME_MOMENT_S:
+            await self.wait_for_block()
 
     async def wait_for_block(self) -> None:
         """Return after the next block that is not skipped."""
