@@ -89,7 +89,11 @@ def test_an_audit_of_only_the_latest_table_is_detected(monkeypatch):
         is_latest = table and table.timestamp == await destination.read_latest_timestamp(operator_set)
         return Comparison(table if is_latest else None)
 
+    async def ignore_logs(*_):
+        return Comparison()
+
     monkeypatch.setattr(audit, "compare_tables", compare_latest)
+    monkeypatch.setattr(audit, "compare_logged_handovers", ignore_logs)
     assert run_scenario(FAULTLESS, 0, forge_tables).violations == tuple(
         f"aggregator {number} raised no alarm in time about a false table behind a true one."
         for number in range(2)
