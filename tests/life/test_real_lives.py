@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from hourglass.reasons import Reason
-from hourglass.testing.life.faults import switched_off
+from hourglass.testing.life.faults import UPGRADE, switched_off
 from life.call_events import changed
 from life.launch import CLAIMS, HOUR, MINUTE
 from life.real.faults import MISSED_REFRESH, MISSED_TABLE, UNFINISHED_UPGRADE
@@ -64,6 +64,12 @@ def case(label, name, *episodes, is_in_ci=True, **options):
             "markets with a slow source",
             "markets",
             ("trader_brings_new_prices", ("a source is slow", 0, 2 * MINUTE)),
+        ),
+        case(
+            "markets with a release that only a pulled feed's policy must admit",
+            "markets",
+            ("trader_brings_new_prices", (UPGRADE,)),
+            operators=1,
         ),
         case(
             "governance at 100 gwei, and without a quorum on the same day",

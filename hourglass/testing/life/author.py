@@ -20,6 +20,7 @@ from hourglass.operations.starting import start_workflow
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.testing.life.clock import Clock
+from hourglass.testing.life.failures import CheckError
 from hourglass.testing.life.history import History
 from hourglass.testing.life.project import Project
 from hourglass.testing.life.units import BLOCK_S, EPOCH, MINUTE
@@ -80,13 +81,19 @@ class Author:
     async def propose_release(self) -> float:
         """Build the same code as a new release, and return the time at which the consumers' policies admit it."""
         self._build_release()
-        if self.feeds or any(definition.consumers for definition in self.project.definitions.values()):
+        # A feed that its readers update has a policy, but is no workflow's consumer.
+        has_policies = bool(self.project.config.policies or self.feeds)
+        if has_policies or any(definition.consumers for definition in self.project.definitions.values()):
             return _find_admission(await self._publish())
         return loop_time()
 
     async def switch_release(self) -> None:
         """Register the proposed release, and move the running streams and waits to it."""
         switch = await self._publish()
+        if not switch.registrations and _find_admission(switch) > loop_time():
+            raise CheckError(
+                "upgrade", "The new release was not registered, because a policy does not admit it yet."
+            )
         # The command cancels a replaced stream once an aggregator's API has a value, and a life has no such API.
         for old in (handover.old for handover in switch.handovers if handover.state == "waiting"):
             await self.clock.sleep(HANDOVER_S)
