@@ -313,7 +313,7 @@ def _build_node(
         outlook=outlook,
         phases=phases,
         tasks=sessions.get(ContractKind.TASK),
-        answers=ResponseRouter(bus, account.address, metrics, sessions, handlers),
+        answers=ResponseRouter(bus, account.address, metrics, sessions, handlers, reports.list_tables),
         feed=feed,
         accusations=accusations,
         conflicts=conflicts,

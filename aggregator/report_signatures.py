@@ -152,6 +152,10 @@ class ReportSignatures:
         self._certificates[slot] = certified
         return certified
 
+    def list_tables(self) -> list[AnyTable]:
+        """Return the operator tables whose signatures are being collected."""
+        return [collection.table for collection in self._collections.values()]
+
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
         """Route an agent's response to the matching collection. Return the rejection reason, or None if accepted."""
         if isinstance(message, Observation):

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -14,6 +14,7 @@ from aggregator.operator_intake import OperatorIntake
 from aggregator.session_driver import ResponseEvent
 from aggregator.work.phases import PhaseWork
 from hourglass.bus.port import Bus, Delivery
+from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import DecodeError
@@ -52,6 +53,8 @@ class ResponseRouter:
     """The jobs that collect operators' signatures, keyed by the `ContractKind` that each job serves."""
     handlers: Mapping[ContractKind, ResponseHandler] = field(default_factory=dict)
     """The response handler for each `ContractKind` that has no job in `sessions`."""
+    list_other_tables: Callable[[], Iterable[AnyTable]] = tuple
+    """Returns the tables of reports and handovers, whose operators may be in no running phase."""
     intake: OperatorIntake = field(default_factory=OperatorIntake)
     refused: Counter[Reason] = field(default_factory=Counter)
     repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
@@ -74,6 +77,7 @@ class ResponseRouter:
             return ()
         drivers = (driver for work in self.sessions.values() for driver in work.all_drivers())
         tables = {id(driver.session.terms.table): driver.session.terms.table for driver in drivers}
+        tables |= {id(table): table for table in self.list_other_tables()}
         members = {member.hex() for table in tables.values() for member in table.members}
         ignored = self.intake.throttled_operators(members, waiting, now)
         return operator_response_filters(members - ignored) if ignored else ()

@@ -119,7 +119,7 @@ class TableAuditWork(Work[Any]):
     async def _audit(self, destination: VerifierAtBlock, operator_set: OperatorSetId) -> bool:
         """Update the set's verdict, and return False if a table could not be compared yet. Raises ChainError."""
         if destination.block.number < self._audited_blocks.get(operator_set, 0):
-            # An endpoint that has fallen behind may show the state before a false handover.
+            await self._audit_older_block(destination, operator_set)
             return False
         if timestamp := await destination.read_latest_timestamp(operator_set):
             latest = await destination.require_table(operator_set, timestamp)
@@ -127,6 +127,15 @@ class TableAuditWork(Work[Any]):
                 return False
         self._audited_blocks[operator_set] = destination.block.number
         return True
+
+    async def _audit_older_block(self, destination: VerifierAtBlock, operator_set: OperatorSetId) -> None:
+        """Report a false table, but end no report: an endpoint that is behind may show the state before a forgery."""
+        detail = f"Block {destination.block.number} is below {self._audited_blocks[operator_set]}, which was audited."
+        self._log_failure(ChainError(Reason.ENDPOINT_LAGS, detail))
+        source = await VerifierAtBlock.at_head(self.source, destination.address)
+        if (table := (await compare_tables(source, destination, operator_set)).false_table) is not None:
+            self._log_false_table(operator_set, destination.address, table)
+            self._stored[operator_set] = table
 
     async def _compare_if_changed(
         self, destination: VerifierAtBlock, operator_set: OperatorSetId, latest: StoredTable

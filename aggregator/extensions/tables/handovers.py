@@ -49,7 +49,7 @@ class DestinationSet:
     failure: Reason | None = None
     """The latest obstacle to a handover."""
     falsely_signed_under: ReferenceTimestamp | None = None
-    """The destination's latest table, if a quorum of it has signed a false successor, which anyone can send."""
+    """A table whose quorum has signed a false successor, which anyone can send until the chain is past that table."""
     dead_ends: set[ReferenceTimestamp] = field(default_factory=set)
     """Missing tables that are skipped, because their own operators did not sign the next one."""
     due: "DueHandover | None" = None
@@ -138,7 +138,7 @@ class HandoverWork(Work[DueHandover]):
         tracked.latest = latest
         if tracked.due is not None and tracked.due.signed_under != latest:
             tracked.due = None
-        if tracked.falsely_signed_under != latest:
+        if latest > (tracked.falsely_signed_under or 0):
             tracked.falsely_signed_under = None
         if not latest:
             # The owner has not seeded this chain with the set.
@@ -239,6 +239,9 @@ class HandoverWork(Work[DueHandover]):
             )
         except ChainError as error:
             tracked.failure = error.reason
+            if error.reason is Reason.QUORUM_NOT_REACHED:
+                # The skipped tables may only have met an outage, and this node may hold their certificates.
+                tracked.dead_ends.clear()
             raise
         item.progress.mark_done(self.now)
         tracked.failure = None
@@ -278,7 +281,9 @@ class HandoverWork(Work[DueHandover]):
             log.error(
                 "a quorum has signed a false table", calldata=f"0x{call.data.hex()}", **self.log_fields(item)
             )
-        item.tracked.falsely_signed_under = item.signed_under
+        item.tracked.falsely_signed_under = max(
+            signed_under, item.tracked.falsely_signed_under or signed_under
+        )
         raise ChainError(
             Reason.TABLE_FALSE, f"A quorum has signed other contents for the table at {table.timestamp}."
         )

@@ -23,6 +23,7 @@ from hourglass.certificate.slots import report_slot
 from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Block, Chain
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
     Deliveries,
@@ -49,6 +50,7 @@ from messages.types import ReportRequest
 PENDING_STATES = (WorkState.DUE, WorkState.FAILING)
 FINALITY_POLL_S = 12.0
 """Seconds between two reads of the finalized block. This equals Ethereum's block time."""
+MAX_REMEMBERED_TABLES = 1_024
 CHECKS_UNTIL_FINAL = 2
 """How many times a delivery must be confirmed on the destination chain before it counts as safe from reorgs."""
 
@@ -66,6 +68,10 @@ class CrossChainDeliveries:
     remote: RemoteDeliveries
     signatures: ReportSignatures
     reimbursements: Reimbursements | None = None
+    _signed_under: BoundedCache[tuple[ExecutionId, PhaseIndex], int] = field(
+        default_factory=lambda: BoundedCache(MAX_REMEMBERED_TABLES)
+    )
+    """The operator table of each result's latest certificate."""
 
     @property
     def address(self) -> Address:
@@ -124,6 +130,7 @@ class CrossChainDeliveries:
             return DeliveryRefusal(
                 RefusalOutcome.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason
             )
+        self._signed_under[execution_id, phase_index] = signed.certificate.reference_timestamp
         certificate = signed.certificate.encode()
         if self.reimbursements is not None:
             certificate = await omit_stored_proofs(self.reimbursements.chain, self.address, certificate)
@@ -137,6 +144,11 @@ class CrossChainDeliveries:
         if await self.reimbursements.refusal(offer, paid):
             return direct
         return ReimbursedReport(paid.to, paid.data, min_gas=direct.min_gas, execution_id=execution_id)
+
+    async def is_overtaken(self, arguments: DeliveryArguments) -> bool:
+        """Return True if the chain has a new table since this delivery was prepared. Raises `ChainError`."""
+        signed_under = self._signed_under.get((arguments.execution_id, arguments.phase_index))
+        return signed_under is not None and signed_under != await self.remote.latest_table_timestamp()
 
     async def certify_report(self, arguments: DeliveryArguments, sender: Address) -> CertifiedReport:
         """Collect a quorum's signatures of the report, using the destination chain's latest operator table.
@@ -250,6 +262,12 @@ class ReportWork(DeliveryWork):
         if isinstance(prepared, DeliverResult):
             delivery.progress.rechecks = 0
         return prepared
+
+    async def _diagnose_revert(self, delivery: PendingDelivery, error: RevertedError) -> None:
+        """Do not blame the consumer if a new table came first. Tables and reports both become due at finality."""
+        if await self.deliveries.is_overtaken(delivery.arguments):
+            raise ChainError(Reason.WRONG_REFERENCE_TIMESTAMP, "The chain got a new table first.") from error
+        await super()._diagnose_revert(delivery, error)
 
     def _mark_delivered(self, delivery: PendingDelivery) -> None:
         """Record that a result was delivered.

@@ -14,6 +14,7 @@ from support.chain.own_verifiers import REPORTS, build_table, certify_by
 from support.servers.faulty_endpoint import faulty_endpoint
 from support.waiting import eventually
 
+from agent.rules.handovers import HandoverSnapshot
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.own import encode_snapshot
 from hourglass.errors import ChainError
@@ -114,7 +115,7 @@ async def test_a_table_is_reported_as_due_while_the_destination_is_unreachable(c
     async with chains.run_aggregator() as aggregator:
         await eventually(lambda: aggregator.samples("verifier_funded_handovers"))
         failing = AsyncMock(side_effect=ChainError(Reason.CHAIN_UNREACHABLE, "HTTP 503"))
-        monkeypatch.setattr(aggregator.job("handovers").destination, "head", failing)
+        monkeypatch.setattr(aggregator.job("handovers").destination, "agreed_head", failing)
         assert await eventually(aggregator.failures) == {"chain_unreachable"}
         table = await chains.refresh()
         (due,) = await eventually(lambda: aggregator.samples("handover_due_timestamp_seconds"))
@@ -276,3 +277,51 @@ async def test_a_table_whose_operators_do_not_sign_is_skipped_if_a_later_one_is_
     async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
         await eventually(lambda: chains.has(table), details=aggregator.failures)
     assert not await chains.has(dead_end)
+
+
+async def test_a_short_outage_does_not_discard_the_only_certificate(chains):
+    await chains.join(*OPERATORS[3:])
+    await chains.leave(*FOUNDERS[:2])
+    await chains.refresh(12)
+    async with chains.run_aggregator() as aggregator:
+        job = aggregator.job("handovers")
+        send = job.send
+        job.send = AsyncMock(side_effect=ChainError(Reason.INSUFFICIENT_FUNDS))
+        async with chains.run_agents(*FOUNDERS):
+            await eventually(lambda: job.send.called)
+        # The leavers have signed and gone. The others are unreachable for one collection.
+        second = await chains.refresh()
+        await eventually(lambda: job.sets[chains.key].dead_ends)
+        job.send = send
+        async with chains.run_agents(*OPERATORS[2:]):
+            await eventually(lambda: chains.has(second), details=aggregator.failures)
+
+
+async def test_a_false_signature_under_a_later_table_pages_once_the_chain_has_that_table(chains, monkeypatch):
+    seeded = await chains.latest(chains.destination)
+    first = await chains.refresh()
+    false = encode_snapshot(await rebuild(chains, (await chains.refresh()).timestamp, [FORGER]))
+    honest = HandoverSnapshot.report_for
+    monkeypatch.setattr(
+        HandoverSnapshot,
+        "report_for",
+        lambda self, slot: false if slot.attempt == first.timestamp else honest(self, slot),
+    )
+    async with chains.run_agents(*FOUNDERS), chains.run_aggregator() as aggregator:
+        await eventually(lambda: "table_false" in aggregator.failures())
+        job = aggregator.job("handovers")
+        monkeypatch.setattr(job, "earliest_start_time", lambda _: float("inf"))
+        await hand_over(chains, await rebuild(chains, seeded.timestamp, FOUNDERS), FOUNDERS, first.snapshot)
+        await eventually(
+            lambda: [item for item in job.pending_items() if item.signed_under == first.timestamp]
+        )
+        assert "table_false" in aggregator.failures()
+
+
+async def test_an_excessive_head_number_does_not_blind_the_audit(chains):
+    true = await chains.refresh()
+    async with chains.run_aggregator() as aggregator:
+        audit = aggregator.job("audit of tables")
+        audit._audited_blocks = {chains.key: 10**9}
+        await forge(chains, true.timestamp - 1)
+        await eventually(lambda: aggregator.samples("false_tables"))

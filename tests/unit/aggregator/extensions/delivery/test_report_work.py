@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from support import samples
@@ -22,7 +23,7 @@ from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments, DeliveryRefusal
 from hourglass.extensions.delivery.contracts.reports_port import (
     ConsumerRegistration,
@@ -452,3 +453,36 @@ def test_after_a_table_update_there_operators_sign_by_the_new_table(moved: bool)
 
     first, second = play(story).asked
     assert (first.slot.attempt != second.slot.attempt) is moved
+
+
+@pytest.mark.parametrize("is_sponsored", [True, False])
+def test_reports_that_a_handover_overtakes_are_delivered_later(is_sponsored, monkeypatch):
+    monkeypatch.setattr(Home, "is_sponsored_initiator", AsyncMock(return_value=is_sponsored))
+    deliver = Elsewhere.send
+    overtaken = []
+
+    async def send(self, call):
+        table = self.table
+        await asyncio.sleep(BLOCK_S)
+        # One handover is mined before the transactions that are pending now.
+        self.table = samples.TIMESTAMP + 1
+        if table != self.table:
+            overtaken.append(call)
+            error = RevertedError(Reason.TRANSACTION_REVERTED, "OtherTable")
+            error.was_mined = True
+            raise error
+        return await deliver(self, call)
+
+    monkeypatch.setattr(Elsewhere, "send", send)
+
+    async def story(home, _there, _work):
+        home.name(ELSEWHERE)
+        home.complete(1)
+        home.complete(2)
+        await asyncio.sleep(600)
+        home.complete(3)
+        await asyncio.sleep(3_600)
+
+    there = play(story)
+    assert len(overtaken) == 2
+    assert sorted(there.delivered) == [1, 2, 3]
