@@ -115,6 +115,29 @@ class RepeatingWriter(Writer):
             self.steps[primary.name] = replace(primary, on_failure=spare, style=frozenset())
 
 
+class JoiningWriter(RepeatingWriter):
+    """Draws a join of so many arms that the state machine cannot test each of them."""
+
+    def write(self):
+        subject = self.add("immediate", type=self.pick(("int", "Uint256", "Uint64")))
+        if self.sometimes(2):
+            outer = self.add("when", condition=self.test_of_any())
+            kind = self.pick(("immediate", "coordination"))
+            subject = self.add(kind, after=(outer,), on_failure=self.pick(("continue", "fail")))
+        arms = []
+        for limit in (*range(10, self.pick((60, 70)), 10), self.pick((None, None, 90))):
+            arms.append(
+                self.add(
+                    "otherwise" if arms else "when",
+                    previous=arms[-1] if arms else None,
+                    condition=limit and Compare(subject, "<", limit, "constructor"),
+                )
+            )
+        if self.sometimes(3):
+            arms[0] = self.add(self.pick(("immediate", "coordination")), after=(arms[0],))
+        self.add("immediate", after=tuple(arms))
+
+
 def draw_workflow(random):
     choices = iter(random.randbytes(1_024))
     writer = random.choice((RepeatingWriter, RepeatingWriter, GraphWriter, BlockWriter))(choices)
@@ -288,6 +311,18 @@ def test_no_certified_results_start_a_phase_against_its_condition(rules):
         if is_meaningful(steps := draw_workflow(random)):
             check_workflow(steps, rules, random)
     assert counts["checked"] > counts["workflows"] // 8
+
+
+@pytest.mark.timeout(300 + 3_600 * EFFORT)
+@pytest.mark.parametrize("rules", STATED_RULES, ids=lambda rules: f"rules {rules:d}")
+def test_no_certified_results_start_a_join_of_many_arms_without_an_arm(rules):
+    counts.clear()
+    for seed in range(share(500)):
+        random = Random(seed)
+        writer = JoiningWriter(iter(random.randbytes(1_024)))
+        writer.write()
+        check_workflow(writer.steps, rules, random)
+    assert counts["checked"] > counts["workflows"] // 2
 
 
 def decide(module, name, **values):

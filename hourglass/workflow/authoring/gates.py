@@ -9,7 +9,8 @@ import inspect
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
+from operator import itemgetter
 from typing import Any
 
 from hourglass.errors import DefinitionError
@@ -18,19 +19,27 @@ from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, 
 from hourglass.workflow.authoring.comparisons import has_new_comparison, read_condition
 from hourglass.workflow.authoring.decisions import build_decision, returned_true
 from hourglass.workflow.authoring.named_phases import READING_METHODS, results_used_by, split_named_phases
-from hourglass.workflow.authoring.phase_lists import Phases, list_names, resolve_phases, with_dependencies
+from hourglass.workflow.authoring.phase_lists import (
+    Phases,
+    list_names,
+    resolve_phases,
+    with_dependencies,
+    with_fallbacks,
+)
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import (
     Requirement,
     Requirements,
     can_be_skipped,
     decided_terms,
+    is_waiting_branch,
     known_condition,
+    tests_before_wait,
 )
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.conditions.enforced import as_decided
 from hourglass.workflow.conditions.forms import conjuncts, join_all, tested_phases
-from hourglass.workflow.conditions.formulas import FALSE, all_hold
+from hourglass.workflow.conditions.formulas import FALSE, Formula, all_hold
 from hourglass.workflow.conditions.shortening import find_test, shorten
 from hourglass.workflow.conditions.stored_waits import WaitForm
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -70,17 +79,18 @@ def add_gates(phase: Phase[Any], earlier: Phases, rules: Rules) -> list[Phase[An
     if not is_guarded and not is_rewritten:
         return [stated]
     if rules is not Rules.UNSTATED:
-        return _place(_with_helpers_reads(stated, earlier) if is_guarded else stated, earlier, is_guarded)
+        reading = _with_helpers_reads(stated, earlier) if is_guarded else stated
+        return _place(reading, earlier, is_guarded, rules)
     kept = None
     if not stated._is_corrected and not is_new:
         with suppress(DefinitionError):
             kept = replace(published_gates.add_gates(phase, earlier), _stated=stated._stated)
     if kept is not None and any(other._is_corrected for other in earlier):
         # A phase that can never run has loaded before, and a correction of another phase must not change that.
-        *decisions, corrected = _place(stated, earlier, is_guarded, must_run=False)
+        *decisions, corrected = _place(stated, earlier, is_guarded, rules, must_run=False)
         return [*decisions, replace(corrected, _is_corrected=True)]
     try:
-        placed = _place(stated, earlier, is_guarded)
+        placed = _place(stated, earlier, is_guarded, rules)
     except DefinitionError:
         if kept is None:
             raise
@@ -140,7 +150,9 @@ def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:
     return before & possible is now & possible
 
 
-def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool, must_run: bool = True) -> list[Phase[Any]]:
+def _place(
+    phase: Phase[Any], earlier: Phases, is_guarded: bool, rules: Rules, must_run: bool = True
+) -> list[Phase[Any]]:
     requirements, needs = Requirements(earlier), list[Requirement]()
     if is_guarded:
         phase = replace(phase, _branch=phase._branch or Branch())
@@ -164,16 +176,13 @@ def _place(phase: Phase[Any], earlier: Phases, is_guarded: bool, must_run: bool 
     if PLANS[phase.phase_type].observes:
         gate = join_all(terms)
         return [phase if gate == Always() else replace(_reading(phase, gate, earlier), _gate=gate)]
-    spelled = []
-    # Every spelling has the same dependencies, because a fallback must repeat them and they date a phase's calls.
-    reading = _reading(phase, join_all([*terms, own]), earlier)
-    for condition in _list_spellings(reading, terms, own, requirements):
-        with suppress(TriggerError):
-            spelled.append(_with_condition(reading, condition, earlier))
-            if len(spelled[-1].trigger_condition) <= LONG_CONDITION_BYTES:
-                break
-    if spelled:
-        return [min(spelled, key=lambda each: len(each.trigger_condition))]
+    if (spelled := _with_best_spelling(phase, terms, own, requirements, rules)) is not None:
+        return [spelled]
+    # A decision costs a certificate, rules out a fallback, and ends the execution if it fails.
+    indirect = _spell_by_ancestors(phase, needs, terms, requirements)
+    spelled = None if indirect == terms else _with_best_spelling(phase, indirect, own, requirements, rules)
+    if spelled is not None:
+        return [spelled]
     waits = [term for term in conjuncts(own) if is_left_to_operators(term)]
     too_long = join_all([*terms, *(term for term in conjuncts(own) if term not in waits)])
     decision = build_decision(_reading(phase, too_long, earlier), too_long, earlier)
@@ -215,6 +224,61 @@ def _spell(
             "`run_if_skipped=True` here. If no phase has that option, give each fallback the `after` of its phase."
         )
     return condition
+
+
+def _spell_by_ancestors(
+    phase: Phase[Any], needs: list[Requirement], terms: list[Condition], requirements: Requirements
+) -> list[Condition]:
+    """Return the terms, with fewer tests for a needed phase if the results of the phases before it allow that.
+
+    For example, some arm of a complete chain of comparisons has run if the compared result is a number.
+    """
+    dependencies = requirements.indices(phase.settings.after)
+    for index in requirements.outcomes.ancestors(dependencies):
+        last = with_fallbacks(requirements.phases[index], requirements.phases)[-1]
+        if last.settings.on_failure not in ("fail", "continue"):
+            return terms  # A fallback that is not defined yet may be skipped, which no earlier result shows.
+
+    @cache  # All arms of a join have the same need.
+    def list_tests(holds: Formula, least: Formula) -> list[Condition]:
+        test = find_test(holds, least, dependencies, requirements.outcomes, requirements.enforced)
+        return [test] if test is not None and _is_interchangeable(phase, test) else []
+
+    spelled = []
+    for need, term in zip(needs, terms, strict=True):
+        is_replaceable = need.gate is not None and _count_tests(term) > 1 and _is_interchangeable(phase, term)
+        others = list_tests(need.holds, need.least) if is_replaceable else []
+        spelled.append(min([term, *others], key=_count_tests))
+    return spelled
+
+
+def _count_tests(condition: Condition) -> int:
+    return len(list(leaves_of(condition)))
+
+
+def _with_best_spelling(
+    phase: Phase[Any], terms: list[Condition], own: Condition, requirements: Requirements, rules: Rules
+) -> Phase[Any] | None:
+    """Return the phase with the first spelling that is not long, or else the shortest. Returns None if none fits."""
+    fitting: list[tuple[int, Phase[Any]]] = []
+    # Every spelling has the same dependencies, because a fallback must repeat them and they date a phase's calls.
+    reading = _reading(phase, join_all([*terms, own]), requirements.phases)
+    for condition in _list_spellings(reading, terms, own, requirements):
+        with suppress(TriggerError):
+            spelled = _with_condition(reading, condition, requirements.phases)
+            size = _measure_stored_condition(spelled, rules)
+            if size <= LONG_CONDITION_BYTES:
+                return spelled
+            fitting.append((size, spelled))
+    return min(fitting, key=itemgetter(0))[1] if fitting else None
+
+
+def _measure_stored_condition(phase: Phase[Any], rules: Rules) -> int:
+    """Return the size in bytes of what the definition will store. Raises TriggerError if that is too long."""
+    if rules >= Rules.CHECKED and is_waiting_branch(phase):
+        # Beside a view call, these include the author's own tests, even if the spelling has replaced them.
+        return len(encode(tests_before_wait(phase)))
+    return len(phase.trigger_condition)
 
 
 def _list_spellings(

@@ -60,6 +60,11 @@ def can_be_skipped(phase: Phase[Any]) -> bool:
     return not plan.ticks and (plan.observes or phase.reducer is None)
 
 
+def is_waiting_branch(phase: Phase[Any]) -> bool:
+    """Return True for a branch whose own condition results alone do not decide."""
+    return phase._branch is not None and is_left_to_operators(phase._branch.own)
+
+
 def known_condition(phase: Phase[Any]) -> Condition | None:
     """Return the phase's whole condition, including a part that the definition cannot store."""
     stored, own = phase._gate or stored_condition(phase), phase._stated.condition

@@ -24,6 +24,7 @@ from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, sto
 from hourglass.workflow.authoring.requirements import (
     Requirements,
     condition_on_chain,
+    is_waiting_branch,
     known_condition,
     refuting_results,
     tests_before_wait,
@@ -57,7 +58,7 @@ MAX_READ_AGE_S = 300
 
 def add_wait(phase: Phase[Any], earlier: Phases) -> list[Phase[Any]]:
     """Return a branch with the form of its wait, after the phase that waits for it, if it needs one."""
-    if phase._branch is None or not is_left_to_operators(phase._branch.own):
+    if not is_waiting_branch(phase):
         return [phase]
     awaited = _awaited_part(known_condition(phase))
     must_come = phase.when is None and not can_lapse(awaited, _list_lifetimes(earlier))
