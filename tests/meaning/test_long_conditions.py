@@ -3,7 +3,7 @@
 import pytest
 from meaning.comparison import following
 from meaning.test_enforced_conditions import DUE, decide
-from meaning.test_known_cases import check_paths, load, settle
+from meaning.test_known_cases import ARMS, check_paths, list_findings, load, settle
 from support.waiting import on_virtual_time
 
 from hourglass.testing.network import memory_network
@@ -90,3 +90,26 @@ def test_a_shorter_spelling_does_not_make_a_wait_too_long(phases):
     assert "act_condition" not in [phase.name for phase in module.flow.compile().phases]
     assert decide(module, "act_wait", n=50, m=2, k=2, j=2, a=None, b=None) is True
     assert decide(module, "act_wait", n=50, m=2, k=2, j=1, a=None, b=None) is False
+
+
+PARALLEL = "big = when(n > 10); a = join([big]); b = join([big], {}); c = join([big])"
+
+
+@pytest.mark.parametrize(
+    ("phases", "decorator", "warns"),
+    [
+        (PARALLEL.format(""), "immediate(after=[a, b, c]", False),
+        (PARALLEL.format(""), "immediate(after=[a, b, c], run_if_skipped=True", True),
+        (PARALLEL.format("on_failure='continue'"), "immediate(after=[a, b, c]", True),
+        (f"{ARMS}; b = join([high, low])", "conditional(when=at_time(5), after=[b]", False),
+        ("a = when(n > 10); b = otherwise(a)", "immediate(after=[a, b]", True),
+    ],
+    ids=["parallel steps", "run_if_skipped", "optional step", "after a join", "one arm"],
+)
+def test_validate_warns_only_of_a_result_that_can_be_missing(phases, decorator, warns):
+    module = load(phases)
+    source = (
+        f"@flow.{decorator}, timeout=60)\nasync def use(ctx: Context) -> int:\n    return ctx.result(b)\n"
+    )
+    exec(source, vars(module))
+    assert ("result_may_be_missing" in list_findings(module.flow)) is warns

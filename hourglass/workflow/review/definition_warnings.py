@@ -324,12 +324,35 @@ def _warn_unchecked_results(
         return
     code = (phase.handler, phase.watch, phase.when, *tests)
     names = set().union(*(names_used_by(function) for function in code if function is not None))
-    if RESULT_METHOD in names and not names & RESULT_GUARD_NAMES:
-        listed = ", ".join(repr(workflow.phases[index].name) for index in optional)
+    if RESULT_METHOD not in names or names & RESULT_GUARD_NAMES:
+        return
+    if missing := _find_missing_results(phase, optional, workflow):
+        listed = ", ".join(repr(workflow.phases[index].name) for index in missing)
         yield (
             f"{listed} may end without a result, but its handler never calls `has_result`: it would "
             "fail on every operator."
         )
+
+
+def _find_missing_results(
+    phase: Phase[Any], optional: list[PhaseIndex], workflow: Workflow
+) -> list[PhaseIndex]:
+    """Return the optional dependencies, except those in a branch that have a result whenever the phase's code runs.
+
+    The stored condition's form does not show that, because a short spelling leaves out the tests that others imply.
+    """
+    outcomes = Requirements(workflow.phases).outcomes
+    if _runs_code_first(phase):
+        runs = outcomes.reaches(outcomes.steps[phase.index].dependencies)
+    else:
+        runs = outcomes.runs(phase.index)
+    in_branches = (index for index in optional if workflow.phases[index]._branch is not None)
+    present = {index for index in in_branches if runs.implies(outcomes[index].has_value)}
+    return [index for index in optional if index not in present]
+
+
+def _runs_code_first(phase: Phase[Any]) -> bool:
+    return (phase.when is not None or phase.watch is not None) and phase._branch is None
 
 
 def _is_added_by_compiler(phase: Phase[Any]) -> bool:
@@ -363,8 +386,7 @@ def _warn_ignored_gates(
 def _guaranteed_results(phase: Phase[Any], phase_definition: PhaseDefinition) -> frozenset[PhaseIndex]:
     """Return the dependencies that are guaranteed to have a result when the phase's condition holds."""
     found = frozenset({phase.when.phase_index} if isinstance(phase.when, NonEmptyResult) else ())
-    runs_code_first = phase.when is not None or phase.watch is not None
-    if not phase_definition.trigger_condition or (runs_code_first and phase._branch is None):
+    if not phase_definition.trigger_condition or _runs_code_first(phase):
         return found
     return found | _results_implied_by(decode(phase.trigger_condition, phase_definition.dependencies))
 
