@@ -214,6 +214,18 @@ def _check_options(where: str, phase: PhaseDefinition) -> None:
         )
 
 
+def _advise_on_dependencies(
+    primary: PhaseDefinition, fallback: PhaseDefinition, definition: WorkflowDefinition
+) -> str:
+    """Name the dependencies that each phase lacks. The compiler may have added them, so the code need not show them."""
+    sentences = []
+    for phase, other in ((primary, fallback), (fallback, primary)):
+        if missing := sorted(set(other.dependencies) - set(phase.dependencies)):
+            listed = ", ".join(repr(definition.phases[index].name) for index in missing)
+            sentences.append(f"The `after` of {phase.name!r} lacks {listed}.")
+    return " ".join(sentences)
+
+
 def _check_fallbacks(definition: WorkflowDefinition) -> None:
     phases = definition.phases
     primary_of: dict[int, int] = {}
@@ -229,8 +241,9 @@ def _check_fallbacks(definition: WorkflowDefinition) -> None:
         if not has_fallback:
             continue
         if set(phases[fallback].dependencies) != set(phase.dependencies):
+            advice = _advise_on_dependencies(phase, phases[fallback], definition)
             raise DefinitionError(
-                f"{where}: its fallback {phases[fallback].name!r} must have the same dependencies.",
+                f"{where}: its fallback {phases[fallback].name!r} must have the same dependencies. {advice}",
                 "FallbackDependenciesDiffer",
             )
         if fallback in primary_of:

@@ -6,6 +6,7 @@ from meaning.test_enforced_conditions import DUE, decide
 from meaning.test_known_cases import ARMS, check_paths, list_findings, load, settle
 from support.waiting import on_virtual_time
 
+from hourglass.errors import DefinitionError
 from hourglass.testing.network import memory_network
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.rules import Rules
@@ -113,3 +114,18 @@ def test_validate_warns_only_of_a_result_that_can_be_missing(phases, decorator, 
     )
     exec(source, vars(module))
     assert ("result_may_be_missing" in list_findings(module.flow)) is warns
+
+
+def test_the_error_names_the_added_dependency_that_a_fallback_has_and_its_phase_lacks():
+    phases = f"{ARMS}; step = join([high, low], on_failure='continue'); spare = join([step])"
+    with pytest.raises(DefinitionError, match="`after` of 'act' lacks 'n'"):
+        load(f"{phases}; act = when(step > 5, on_failure=spare)").flow.compile()
+    load(f"{phases}; act = when(step > 5, after=[n], on_failure=spare)").flow.compile()
+
+
+def test_the_optional_fallback_of_a_join_must_be_defined_before_the_phases_after_that_join():
+    step = f"{ARMS}; step = join([high, low], on_failure='spare')"
+    spare = "spare = join([high, low], on_failure='continue')"
+    with pytest.raises(DefinitionError, match="their fallbacks, before it"):
+        load(f"{step}; act = join([step]); {spare}").flow.compile()
+    load(f"{step}; {spare}; act = join([step])").flow.compile()
