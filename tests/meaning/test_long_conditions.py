@@ -2,7 +2,7 @@
 
 import pytest
 from meaning.comparison import following
-from meaning.test_enforced_conditions import DUE, decide
+from meaning.test_enforced_conditions import DUE, EIGHT, decide
 from meaning.test_known_cases import ARMS, check_paths, list_findings, load, settle
 from support.waiting import on_virtual_time
 
@@ -129,3 +129,9 @@ def test_the_optional_fallback_of_a_join_must_be_defined_before_the_phases_after
     with pytest.raises(DefinitionError, match="their fallbacks, before it"):
         load(f"{step}; act = join([step]); {spare}").flow.compile()
     load(f"{step}; {spare}; act = join([step])").flow.compile()
+
+
+@pytest.mark.parametrize("length", [53, 54, 56, 64])
+def test_a_long_name_does_not_collide_with_its_decisions(length):
+    odd = f"{'x' * length} = otherwise(hit, when=lambda ctx: ctx.result(n) % 2 == 1)"
+    load(f"hit = when(any_of({EIGHT})); {odd}").flow.compile()

@@ -1,6 +1,7 @@
 """Builds the `bool` phase that the compiler puts before a branch whose test the state machine cannot make."""
 
 from dataclasses import replace
+from itertools import chain, count
 from typing import Any
 
 from hourglass.errors import HandlerError
@@ -38,9 +39,11 @@ def build_decision(branch: Phase[Any], condition: Condition, earlier: Phases) ->
     async def decide(ctx: Context) -> bool:
         return evaluate_from_results(condition, ctx.results.items()) is True
 
-    decision = build_bool_phase(branch, decide)
-    if any(other.name == decision.name and other._stated.test is not None for other in earlier):
-        decision = build_bool_phase(branch, decide, PATH_SUFFIX)
+    # A long name is cut to make room for the suffix, so several decisions can have the same stem.
+    taken = {other.name for other in (*earlier, branch)}
+    suffixes = chain((SUFFIX, PATH_SUFFIX), (f"_{number}{SUFFIX}" for number in count(2)))
+    candidates = (build_bool_phase(branch, decide, suffix) for suffix in suffixes)
+    decision = next(candidate for candidate in candidates if candidate.name not in taken)
     return replace(decision, settings=replace(decision.settings, run_if_skipped=True), _returns=condition)
 
 
