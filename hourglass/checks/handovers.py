@@ -16,6 +16,7 @@ from hourglass.checks.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.amounts import ETHER_DECIMALS, GWEI_DECIMALS, to_wei
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError
+from hourglass.operations.admin.table_audit import FORGERS_ADVICE
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
@@ -64,15 +65,7 @@ class DestinationTables:
         """Compare every unexpired table with the stake chain's."""
         comparison = await compare_tables(self.source, self.destination, self.operator_set)
         if (table := comparison.false_table) is not None:
-            chain_id = self.chain.chain_id
-            return fails(
-                f"Block {table.block} stored a table of {format_timestamp(table.timestamp)} that the stake chain does "
-                "not have. Whoever has its keys can forge every result on this chain.",
-                Reason.TABLE_FALSE,
-                f"The guardian must run `hourglass guardian stop --chain {chain_id}` at once. The arbiter finds the "
-                f"signers with `hourglass evidence signers {table.block} --chain {chain_id}`. The owner ejects them, "
-                "and resets the chain with `hourglass avs apply`.",
-            )
+            return grade_false_table(table, self.chain.chain_id)
         if not comparison.is_complete:
             return unclear(
                 "A table is later than the stake chain's latest block, so it could not be compared.",
@@ -142,6 +135,17 @@ class DestinationTables:
         if budget is not None and to_wei(budget, ETHER_DECIMALS) < needed_wei:
             advice = f"Raise {settings.format_setting_name('budget_ether_per_day')}."
             yield warns(f"{seen}, which exceeds its daily budget.", Reason.SPEND_CAPPED, advice)
+
+
+def grade_false_table(table: StoredTable, chain_id: int) -> CheckResult:
+    """Return the failure for a destination chain's false table."""
+    return fails(
+        f"Block {table.block} stored a table of {format_timestamp(table.timestamp)} that the stake chain does not "
+        "have. Whoever has its keys can forge every result on this chain.",
+        Reason.TABLE_FALSE,
+        f"{FORGERS_ADVICE} The arbiter finds the signers with `hourglass evidence signers {table.block} --chain "
+        f"{chain_id}`.",
+    )
 
 
 async def check_finality(source: EvmChain) -> CheckResult:

@@ -19,7 +19,6 @@ from support.waiting import eventually
 
 from hourglass.avs.deployment import TABLE_REGISTRY, AvsDeployment, AvsSite
 from hourglass.avs.planning.discovery import open_deployment
-from hourglass.avs.planning.forgers import decode_weights
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.stored import StoredTable, VerifierAtBlock
 from hourglass.cli.avs.files import load_avs
@@ -30,6 +29,7 @@ from hourglass.cli.local.rehearsal_run import OWNER, _deploy, _publish
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, temporary_folder
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.localnet.rehearsal import start_rehearsal
+from hourglass.operations.admin.table_audit import decode_weights
 from hourglass.operations.project.rehearsed import OWNER_SLOT
 from hourglass.workflow.identifiers import WORD_BYTES
 
@@ -62,7 +62,7 @@ class Service:
         source, destination = self.deployment.source, self.deployment.sites[DESTINATION]
 
         async def has_weights(site: AvsSite) -> bool:
-            weights = decode_weights(await self.latest_table(site)).values()
+            weights = decode_weights(await self.latest_table(site)).weights.values()
             return sorted(weights) == [ether * 10**18 for ether in ethers]
 
         await eventually(lambda: has_weights(source), "the refresh", details=self.read_logs)

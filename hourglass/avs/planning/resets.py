@@ -4,21 +4,21 @@ A reset waits in the timelock with a fixed table. It helps only if that table is
 and if the chain can then catch up with the stake chain by handovers.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
 from hourglass.avs.config import DestinationChain, OperatorSetConfig
-from hourglass.avs.deployment import KEYS, MANAGER, TIMELOCK, AvsDeployment, AvsSite
-from hourglass.avs.planning.forgers import decode_weights, find_forgers
-from hourglass.avs.values import format_shares
+from hourglass.avs.deployment import OWN_VERIFIERS, TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.values import Curve, format_shares
+from hourglass.certificate.takeover_rule import Takeover, TakeoverRule
 from hourglass.chain.block_time import require_block
 from hourglass.chain.quorum_limits import DAY_S, OWN_TABLE_LIFETIME_S
-from hourglass.chain.tables.comparison import Comparison, compare_tables
-from hourglass.chain.tables.stored import HandoverTerms, StoredTable, VerifierAtBlock, has_expired
+from hourglass.chain.tables.comparison import Comparison
+from hourglass.chain.tables.stored import HandoverTerms, StoredTable, has_expired
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.admin.table_audit import SetAudit, audit_set, decode_weights, list_audited_sets
 from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId, format_addresses
-from hourglass.workflow.reducers.basic import ALL_BPS
 
 LOWEST_THRESHOLD = 6_666
 """Two thirds, rounded down so that two of three equal operators reach it. Mirrors `AvsVerifier.sol`."""
@@ -37,6 +37,7 @@ class Cause(Enum):
 
     UNSEEDED = "has no table yet"
     FALSE_TABLE = "has a false table"
+    FORGEABLE = "can get a false table from the signers of a false handover"
     EXPIRED = "has only expired tables"
     OTHER_TERMS = "has other terms for handovers than the file"
     SIGNERS_LEFT = "lacks a handover, and too many of its signers have left"
@@ -52,8 +53,7 @@ class StakeTables:
     finalized_block: int
     members: Mapping[Address, Address]
     """The current members, by the ID that their rows have."""
-    forgers: frozenset[Address]
-    """The row IDs that signed a false handover. A handover names no chain, so those of every destination count."""
+    rule: TakeoverRule
 
     @property
     def finalized(self) -> list[StoredTable]:
@@ -61,13 +61,8 @@ class StakeTables:
         return [table for table in self.tables if table.block <= self.finalized_block]
 
     def can_hand_over(self, table: StoredTable, threshold: int) -> bool:
-        """Return True if the members that have forged nothing are a quorum of the table.
-
-        A table under which a false handover was signed fails this test, because its signers had two thirds.
-        """
-        weights = decode_weights(table)
-        reliable = sum(weights[row] for row in (weights.keys() & self.members.keys()) - self.forgers)
-        return reliable * ALL_BPS >= table.total_weight * threshold
+        """Return True if the members that have forged nothing are a quorum of the table."""
+        return self.rule.can_hand_over(decode_weights(table), threshold)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +82,7 @@ class DestinationTables:
     stored_at: int = 0
     """The time at which the chain got `latest`."""
     has_terms: bool = False
+    takeover: Takeover | None = None
 
     @property
     def due_since(self) -> int | None:
@@ -109,7 +105,9 @@ class DestinationTables:
 
     @property
     def have_signers_left(self) -> bool:
-        """True if the next handover needs operators that are no longer members."""
+        """True if the next handover needs former members, or if they could forge that or a later one."""
+        if self.takeover is not None:
+            return True
         return self.latest is not None and not self.stake.can_hand_over(self.latest, self.terms.threshold)
 
     @property
@@ -119,6 +117,8 @@ class DestinationTables:
             return Cause.UNSEEDED
         if self.comparison.false_table is not None:
             return Cause.FALSE_TABLE
+        if self.takeover is not None and self.takeover.is_by_forgers:
+            return Cause.FORGEABLE
         if has_expired(self.latest.timestamp, self.now):
             return Cause.EXPIRED
         if not self.has_terms:
@@ -136,14 +136,16 @@ class DestinationTables:
             return f"{name} has {format_shares(table.total_weight)}, and needs {format_shares(self.terms.min_stake)}."
         if has_expired(table.timestamp, executed_at + CATCH_UP_S):
             return f"{name} would expire before the timelock could install it, so a refresh must come first."
-        # Later tables need no such test, because aggregators skip one whose operators do not sign.
-        if not self.stake.can_hand_over(table, self.terms.threshold):
-            members = self.stake.members
-            if forgers := sorted(members[row] for row in self.stake.forgers & members.keys()):
+        rule = self.stake.rule
+        if not rule.allows_reset(table.timestamp, self.terms.threshold, self.terms.min_stake):
+            if forgers := sorted(self.stake.members[row] for row in rule.forgers_to_eject):
                 return (
                     f"{format_addresses(forgers)} signed a false handover, which they could send again. Eject them "
                     "first: remove them from `operators`, and apply the file."
                 )
+            return f"{name} could be handed over to a false one by operators that have left."
+        # Later tables need no such test, because aggregators skip one whose operators do not sign.
+        if not self.stake.can_hand_over(table, self.terms.threshold):
             return f"{name} could not be handed over, because too many of its operators have left."
         if table.timestamp > self.now:
             return f"{name} is later than this chain's latest block."
@@ -167,49 +169,48 @@ async def read_destination_tables(
     deployment: AvsDeployment, entry: OperatorSetConfig
 ) -> list[DestinationTables]:
     """Return an operator set's state on each destination chain. Raises ChainError."""
-    key = deployment.operator_set_id(entry)
-    address = deployment.source.verifier(entry.curve)
-    # The stake chain is read last, so that it shows every true table that a destination has.
-    verifiers = [await VerifierAtBlock.at_head(site.chain, address) for site in deployment.destinations]
     finalized_block = await deployment.source.chain.finalized_block_number()
-    source = await VerifierAtBlock.at_head(deployment.source.chain, address)
-    comparisons = [await compare_tables(source, verifier, key) for verifier in verifiers]
-    forgers: set[Address] = set()
-    for site, verifier, comparison in zip(deployment.destinations, verifiers, comparisons, strict=True):
-        if comparison.false_table is not None:
-            forgers |= await find_forgers(site, source, verifier, key, entry.curve)
-    tables = await source.read_tables_after(key, max(0, source.block.timestamp - OWN_TABLE_LIFETIME_S))
-    stake = StakeTables(tables, finalized_block, await _read_members(deployment, entry), frozenset(forgers))
+    audit = await _audit(
+        deployment, deployment.source.verifier(entry.curve), deployment.operator_set_id(entry)
+    )
+    stake = StakeTables(audit.tables, finalized_block, audit.operators, audit.rule)
     states = []
-    for chain, verifier, comparison in zip(deployment.config.chains, verifiers, comparisons, strict=True):
+    for chain in deployment.config.chains:
         site = deployment.sites[chain.chain_id]
+        current = audit.chains[chain.chain_id]
         terms = build_handover_terms(deployment, chain, entry)
         delay_s = await site.read(TIMELOCK, site.timelock, "getMinDelay", default=0)
-        current = await _read_latest(site, verifier, key, terms)
+        stored_at = (await require_block(site.chain, current.latest.block)).timestamp if current.latest else 0
         states.append(
             DestinationTables(
-                site, entry, stake, terms, verifier.block.timestamp, delay_s, comparison, *current
+                site,
+                entry,
+                stake,
+                terms,
+                current.now,
+                delay_s,
+                current.comparison,
+                current.latest,
+                stored_at,
+                has_terms=current.terms == terms,
+                takeover=current.takeover,
             )
         )
     return states
 
 
-async def _read_latest(
-    site: AvsSite, verifier: VerifierAtBlock, key: OperatorSetId, terms: HandoverTerms
-) -> tuple[StoredTable | None, int, bool]:
-    if not (timestamp := await verifier.read_latest_timestamp(key)):
-        return None, 0, False
-    latest = await verifier.require_table(key, timestamp)
-    block = await require_block(site.chain, latest.block)
-    return latest, block.timestamp, await verifier.read_terms(key) == terms
+async def audit_sets(
+    deployment: AvsDeployment, curves: Iterable[Curve] = OWN_VERIFIERS, *, only_dropped: bool = False
+) -> dict[OperatorSetId, SetAudit]:
+    """Audit the sets that `guardian resume` audits, or only those that the file lacks. Raises ChainError."""
+    source = deployment.source
+    skipped = set(map(deployment.operator_set_id, deployment.config.operator_sets)) if only_dropped else set()
+    sets = await list_audited_sets(source.chain, map(source.verifier, curves))
+    return {
+        key: await _audit(deployment, verifier, key) for key, verifier in sets.items() if key not in skipped
+    }
 
 
-async def _read_members(deployment: AvsDeployment, entry: OperatorSetConfig) -> dict[Address, Address]:
-    """Read EigenLayer's current members, because the latest table may not show an ejection yet."""
-    site = deployment.stake
-    key = deployment.operator_set_id(entry)
-    members = await site.read(MANAGER, site.eigenlayer("allocation_manager"), "getMembers", key)
-    if entry.curve == "bn254":
-        return {member: member for member in members}
-    keys = site.eigenlayer("key_registrar")
-    return {await site.read(KEYS, keys, "getECDSAAddress", key, member): member for member in members}
+async def _audit(deployment: AvsDeployment, verifier: Address, key: OperatorSetId) -> SetAudit:
+    destinations = [site.chain for site in deployment.destinations]
+    return await audit_set(deployment.source.chain, destinations, verifier, key)

@@ -6,14 +6,14 @@ Upkeep recurs and anyone may send it, so a plan lists it apart from the changes,
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import KEYS, OWN_VERIFIERS, AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
+from hourglass.avs.planning.resets import audit_sets
 from hourglass.avs.planning.set_sizes import SetSize, read_set_size
 from hourglass.avs.values import CURVE_TYPES, Curve
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.tables.comparison import Comparison, compare_tables
+from hourglass.chain.tables.comparison import Comparison
 from hourglass.chain.tables.handing_over import estimate_handover_wei
 from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause
-from hourglass.chain.tables.stored import VerifierAtBlock
 from hourglass.workflow.identifiers import Address
 
 FUNDED_REFRESHES = 30
@@ -79,7 +79,7 @@ async def _plan_top_up(deployment: AvsDeployment, site: AvsSite, curve: Curve) -
     if await _read_owner(deployment, curve) != site.timelock:
         return None
     # Forgers could waste the balance on handovers of their own.
-    if site is not deployment.source and await _may_have_false_table(deployment, site, curve):
+    if site is not deployment.source and await _is_open_to_forgers(deployment, site, curve):
         return None
     wei = target_wei - balance_wei
     description = (
@@ -88,13 +88,13 @@ async def _plan_top_up(deployment: AvsDeployment, site: AvsSite, curve: Curve) -
     return Change(site.chain_id, description, CallContract(verifier, b"", wei), None)
 
 
-async def _may_have_false_table(deployment: AvsDeployment, site: AvsSite, curve: Curve) -> bool:
-    destination = await VerifierAtBlock.at_head(site.chain, site.verifier(curve))
-    source = await VerifierAtBlock.at_head(deployment.source.chain, destination.address)
-    keys = [
-        deployment.operator_set_id(entry) for entry in deployment.config.operator_sets if entry.curve == curve
-    ]
-    return any([await compare_tables(source, destination, key) != Comparison() for key in keys])
+async def _is_open_to_forgers(deployment: AvsDeployment, site: AvsSite, curve: Curve) -> bool:
+    """Return True if the chain may have a false table, or known forgers can give it one."""
+    chains = [audit.chains[site.chain_id] for audit in (await audit_sets(deployment, [curve])).values()]
+    return any(
+        chain.comparison != Comparison() or (chain.takeover and chain.takeover.is_by_forgers)
+        for chain in chains
+    )
 
 
 async def _list_sizes(deployment: AvsDeployment, curve: Curve) -> list[SetSize]:

@@ -10,7 +10,14 @@ from typing import Any
 
 from hourglass.avs.deployment import OWN_VERIFIERS, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
-from hourglass.avs.planning.resets import GRACE_S, SIGNING_S, DestinationTables, read_destination_tables
+from hourglass.avs.planning.resets import (
+    GRACE_S,
+    SIGNING_S,
+    Cause,
+    DestinationTables,
+    audit_sets,
+    read_destination_tables,
+)
 from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.timelock import Operation, Timelock
@@ -18,7 +25,13 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.own import BN254_VERIFIER
 from hourglass.chain.tables.stored import HandoverTerms, StoredTable
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.admin.table_audit import describe_takeover
 from hourglass.workflow.identifiers import Address, OperatorSetId
+
+RECOVERY = (
+    "The guardian must run `hourglass guardian stop` at once, which stops every chain. Then follow the manual's page "
+    "reference/operator-tables#after-a-false-handover."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,20 +56,30 @@ async def reset_destinations(deployment: AvsDeployment) -> Findings:
         key = deployment.operator_set_id(entry)
         for state in await read_destination_tables(deployment, entry):
             resets = [reset for reset in scheduled[state.site.chain_id] if reset.operator_set == key]
-            for finding in (*_describe_state(state), *_plan_reset(state, key, resets)):
+            for finding in (*_describe_state(state, key), *_plan_reset(state, key, resets)):
                 yield finding
+    for key, audit in (await audit_sets(deployment, only_dropped=True)).items():
+        for chain_id, chain in audit.chains.items():
+            if chain.comparison.false_table or chain.takeover:
+                state_text = "has" if chain.comparison.false_table else "can get"
+                yield Note(
+                    chain_id,
+                    f"This chain {state_text} a false table of operator set {key.number}, so `hourglass guardian "
+                    "resume` refuses it. `apply` resets that set only if you add it to `operator_sets` again.",
+                )
 
 
-def _describe_state(state: DestinationTables) -> Iterator[Note]:
+def _describe_state(state: DestinationTables, key: OperatorSetId) -> Iterator[Note]:
     chain_id = state.site.chain_id
     name = f"operator set {state.entry.id}"
     if table := state.comparison.false_table:
         yield Note(
             chain_id,
             f"Block {table.block} stored a false table of {name}, with which any result can be forged on this chain. "
-            "The guardian must run `hourglass guardian stop` on every chain at once. Then follow the manual's page "
-            "reference/operator-tables#after-a-false-handover.",
+            f"{RECOVERY}",
         )
+    elif state.takeover is not None and state.takeover.is_by_forgers:
+        yield Note(chain_id, f"{describe_takeover(state.takeover, key)} {RECOVERY}")
     elif not state.comparison.is_complete:
         text = f"A table of {name} is later than the stake chain's latest block, so it could not be compared."
         yield Note(chain_id, f"{text} Check that chain's endpoint, and run the command again.", "table")
@@ -100,6 +123,9 @@ def _plan_reset(
             timelock = Target(site, TIMELOCK, site.timelock)
             change = timelock.change(description, "cancel", reset.operation.id, by=reset.canceller)
             yield replace(change, is_cancellation=True)
+    # Another chain's reset may have erased the forgery, and its signers can restart the grace period with a handover.
+    if cause is None and kept is not None and state.takeover is not None:
+        cause = Cause.SIGNERS_LEFT
     if cause is None:
         if kept is not None:
             text = f"The scheduled reset of {name} is held back, because handovers have resumed."

@@ -14,7 +14,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.checks.avs.destinations import check_handovers
+from hourglass.checks.avs.destinations import check_handovers, check_takeovers
 from hourglass.checks.avs.roles import (
     check_contract_roles,
     check_delays,
@@ -82,6 +82,7 @@ async def run_checks(
                 if deployment.config.has_own_tables
             ]
         checks += [
+            ("handovers", "", check_takeovers(deployment)),
             ("tables", "feeds", check_feed_tables(deployment, source, network.chain)),
             ("starters", "", check_listed_schedules(source, network, progress)),
             ("confirmations", "", check_confirmations(deployment, source)),

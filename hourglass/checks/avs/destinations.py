@@ -1,13 +1,17 @@
 """The checks of `hourglass avs check` for a destination chain to which an AVS hands its own tables over."""
 
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 
 from hourglass.avs.config import DestinationChain
 from hourglass.avs.deployment import AvsDeployment
+from hourglass.avs.planning.resets import audit_sets
 from hourglass.avs.values import format_shares
 from hourglass.chain.tables.stored import HandoverTerms
-from hourglass.checks.handovers import TERMS_ADVICE, DestinationTables
-from hourglass.checks.results import CheckResult, passes, warns
+from hourglass.checks.handovers import TERMS_ADVICE, DestinationTables, grade_false_table
+from hourglass.checks.results import CheckResult, fails, passes, warns
+from hourglass.operations.admin.table_audit import FORGERS_ADVICE, LEAVERS_ADVICE, describe_takeover
+from hourglass.reasons import Reason
 
 
 async def check_handovers(
@@ -32,6 +36,25 @@ async def check_handovers(
     for result in grade_terms(tables.terms, entry.threshold, operator_set.min_stake):
         yield result
     yield await tables.check_balance()
+
+
+async def check_takeovers(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    """Report each chain that `guardian resume` would refuse, unless `check_handovers` reports its false table."""
+    config = deployment.config
+    if not (config.has_own_tables and config.chains):
+        return
+    listed = set(map(deployment.operator_set_id, config.operator_sets))
+    for key, audit in (await audit_sets(deployment)).items():
+        for chain_id, chain in audit.chains.items():
+            about = f"operator set {key.number}, chain {chain_id}"
+            if chain.comparison.false_table is not None and key not in listed:
+                yield replace(grade_false_table(chain.comparison.false_table, chain_id), about=about)
+            elif chain.takeover is not None and chain.takeover.is_by_forgers:
+                yield fails(describe_takeover(chain.takeover, key), Reason.TABLE_FALSE, FORGERS_ADVICE, about)
+            elif chain.takeover is not None:
+                yield warns(
+                    describe_takeover(chain.takeover, key), Reason.TABLE_OVERDUE, LEAVERS_ADVICE, about
+                )
 
 
 def grade_terms(terms: HandoverTerms, threshold: int, min_stake: int) -> Iterator[CheckResult]:

@@ -6,6 +6,7 @@ import typer
 
 from hourglass.avs.history import LogCache, LogHistory, find_proposals
 from hourglass.chain.block_time import first_block_since
+from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.cli.admin.every_chain import AdminSite, ChainsOption, Row, finish, on_every_chain, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
@@ -52,13 +53,17 @@ async def resume(context: AccountContext, chain: ChainsOption = None) -> None:
 
     If the owner is a timelock, the first run schedules the call, and a run after the delay executes it. Values and
     executions from before the resumption stay unusable. If you ejected operators, resume only once each chain has an
-    operator table without them. A destination chain with a false operator table stays stopped until the owner has
-    reset it. Exits with 1 if a chain fails.
+    operator table without them. A destination chain stays stopped while it has a false operator table, or while forgers
+    or former members can give it one. That check reads every chain of the network file. Exits with 1 if a chain fails.
     """
     _ = context.account
 
+    async def connect() -> tuple[EvmChain, list[EvmChain]]:
+        sites = [await AdminSite.connect(context, other.chain_id) for other in context.network.chains]
+        return await context.chain(), [site.chain for site in sites]
+
     async def step(site: AdminSite) -> Row:
-        if (taken := await resume_guard(payer_on(site), site.config, context.chain)) is None:
+        if (taken := await resume_guard(payer_on(site), site.config, connect)) is None:
             return {"state": "already running"}
         return taken.fields() | ({"state": "running"} if taken.is_done else {})
 

@@ -1,6 +1,6 @@
 """Stops and resumes one chain's guarded deliveries and feeds, and vetoes a trust policy's pending version."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -10,21 +10,30 @@ from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.tables.comparison import compare_tables
 from hourglass.chain.tables.refreshing import open_own_verifiers
-from hourglass.chain.tables.stored import VerifierAtBlock
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.guards import (
     find_guard,
     read_deliveries_guard,
 )
+from hourglass.operations.admin.table_audit import (
+    FORGERS_ADVICE,
+    LEAVERS_ADVICE,
+    SetAudit,
+    audit_set,
+    describe_takeover,
+    list_audited_sets,
+)
 from hourglass.operations.payer import Payer
 from hourglass.operations.safe_mode import add_caveat
 from hourglass.operations.timelocked import OwnerStep, send_as_owner
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, OperatorSetId
+
+ConnectChains = Callable[[], Awaitable[tuple[EvmChain, Sequence[EvmChain]]]]
+"""Returns the stake chain and all destination chains."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,11 +81,12 @@ async def stop_guard(payer: Payer, config: ChainConfig | OtherChainConfig) -> tu
 
 
 async def resume_guard(
-    payer: Payer, config: ChainConfig | OtherChainConfig, connect_source: Callable[[], Awaitable[EvmChain]]
+    payer: Payer, config: ChainConfig | OtherChainConfig, connect: ConnectChains
 ) -> OwnerStep | None:
     """Resume a chain's guard as its owner. Return None if it is running. Raises ConfigError or ChainError.
 
-    On a destination chain with a false operator table, the call can be scheduled, but its execution raises ChainError.
+    On a destination chain that has a false operator table, or can get one from forgers or former members, the call can
+    be scheduled, but its execution raises ChainError.
     """
     guard = await require_guard(payer.chain, config)
     if not await guard.read_one("stopped"):
@@ -84,7 +94,7 @@ async def resume_guard(
     owner = await guard.read_one("owner")
     calls = [guard.build_call("resume")]
     if isinstance(config, OtherChainConfig) and await _would_take_effect(payer.chain, owner, calls):
-        await _require_true_tables(connect_source, payer.chain, Address.parse(config.deliveries))
+        await _require_safe_tables(connect, payer.chain, Address.parse(config.deliveries))
     return await send_as_owner(payer, owner, calls)
 
 
@@ -94,36 +104,41 @@ async def _would_take_effect(chain: EvmChain, owner: Address, calls: list[CallCo
     return (await timelock.next_calls(calls)).execute is not None or not await timelock.delay_s()
 
 
-async def _require_true_tables(
-    connect_source: Callable[[], Awaitable[EvmChain]], chain: EvmChain, deliveries: Address
-) -> None:
-    """Raise ChainError unless an AVS's own tables on a destination chain equal the stake chain's.
+async def _require_safe_tables(connect: ConnectChains, chain: EvmChain, deliveries: Address) -> None:
+    """Raise ChainError unless an AVS's own tables on a destination chain are true, and safe from a takeover.
 
     A guarded feed accepts the latest table even if it precedes the resume, so only a reset discards a false one.
     """
     verifier = await chain.view_or_none(load_contract("RemoteDeliveries"), deliveries, "verifier")
     if verifier is None or not await chain.has_code(verifier) or not await chain.is_own_verifier(verifier):
         return
-    source = await connect_source()
-    for own in await open_own_verifiers(source):
-        destination = await VerifierAtBlock.at_head(chain, own.address)
-        original = await VerifierAtBlock.at_head(source, own.address)
-        for operator_set in await own.operator_sets():
-            comparison = await compare_tables(original, destination, operator_set)
-            if comparison.false_table is not None:
-                error = ChainError(
-                    Reason.TABLE_FALSE,
-                    f"The guard stays stopped, because block {comparison.false_table.block} stored a false table of "
-                    f"operator set {operator_set}.",
-                )
-                error.advice = "Reset the chain with `hourglass avs apply` first."
-                raise error
-            if not comparison.is_complete:
-                raise ChainError(
-                    Reason.ENDPOINT_LAGS,
-                    f"The guard stays stopped, because a table of operator set {operator_set} is later than the stake "
-                    "chain's latest block, and may be false.",
-                )
+    source, destinations = await connect()
+    verifiers = [own.address for own in await open_own_verifiers(source)]
+    for key, address in (await list_audited_sets(source, verifiers)).items():
+        if error := _find_objection(await audit_set(source, destinations, address, key), key, chain.chain_id):
+            raise error
+
+
+def _find_objection(audit: SetAudit, key: OperatorSetId, chain_id: int) -> ChainError | None:
+    chain = audit.chains[chain_id]
+    if (table := chain.comparison.false_table) is not None:
+        detail = f"The guard stays stopped, because block {table.block} stored a false table of operator set {key}."
+        error = ChainError(Reason.TABLE_FALSE, detail)
+        error.advice = "Reset the chain with `hourglass avs apply` first."
+        return error
+    if (takeover := chain.takeover) is not None:
+        reason = Reason.TABLE_FALSE if takeover.is_by_forgers else Reason.TABLE_OVERDUE
+        error = ChainError(reason, f"The guard stays stopped. {describe_takeover(takeover, key)}")
+        error.advice = FORGERS_ADVICE if takeover.is_by_forgers else LEAVERS_ADVICE
+        return error
+    # A false handover on another chain would be valid on this one.
+    if not all(other.comparison.is_complete for other in audit.chains.values()):
+        return ChainError(
+            Reason.ENDPOINT_LAGS,
+            f"The guard stays stopped, because a table of operator set {key} is later than the stake chain's latest "
+            "block, and may be false.",
+        )
+    return None
 
 
 async def replace_guardian(

@@ -286,16 +286,7 @@ async def test_an_expired_chain_is_reset_to_a_table_that_outlasts_the_delay(tabl
 
 
 async def test_other_terms_cause_a_reset_even_if_the_same_one_was_executed_before(tables: Tables) -> None:
-    seed = await tables.latest(1)
-    verifier = tables.verifier(1)
-    contracts = read_invitation(tables.launch)["chain"]["contracts"]
-    data = verifier.contract.encode_call("reset", tables.key, seed.snapshot, (contracts["reports"], 9_000, 1))
-    await verifier.anvil.fund(contracts["timelock"], 10**18)
-    await verifier.anvil.request("anvil_impersonateAccount", contracts["timelock"])
-    await transact(
-        verifier.anvil.rpc,
-        {"from": contracts["timelock"], "to": str(verifier.address), "data": "0x" + data.hex()},
-    )
+    await tables.set_threshold(9_000)
     assert await apply(tables) == ["schedule"]
     await tables.pass_time(DELAY_S)
     assert await apply(tables) == ["execute"]

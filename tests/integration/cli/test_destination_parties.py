@@ -88,6 +88,7 @@ async def test_after_a_false_handover_the_chain_is_stopped_slashed_reset_and_res
     (problem,) = await list_problems(launch)
     assert (problem["verdict"], problem["reason"]) == ("fails", Reason.TABLE_FALSE.code)
     assert f"evidence signers {block} --chain {DESTINATION}" in str(problem)
+    assert "`hourglass guardian stop`" in str(problem)
 
     (row,) = await run(launch, "guardian", "stop", *on_chain, key="guardian")
     assert row["state"] == "stopped"

@@ -1,9 +1,12 @@
 """An AVS with its own tables and a destination chain, without nodes. The test signs the handovers."""
 
-from dataclasses import dataclass
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
 from typing import Any
 
 from support.chain.own_verifiers import Verifier
+from support.chain.transactions import transact
 from support.guides.avs_launch import Launch, join
 from support.guides.avs_own_tables import choose_own_tables, read_invitation, verifier_of
 
@@ -13,9 +16,12 @@ from hourglass.certificate.certificates import certify, certify_ecdsa
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.stored import StoredTable
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import Address, CurveType, OperatorSetId
 
 DELAY_S = 2 * 86_400
+SECOND_DESTINATION = 31_339
 MEMBERS = ("operator-1", "operator-2", "operator-3")
 
 
@@ -84,8 +90,11 @@ class Tables:
         await self.pass_time(after_s)
         await self.verifier(0).send("refresh", self.key)
         if is_final:
-            await self.launch.rehearsal.finalize()
+            await self.finalize()
         return await self.latest(0)
+
+    async def finalize(self) -> None:
+        await self.launch.rehearsal.finalize()
 
     async def join(self, *names: str) -> None:
         for name in names:
@@ -96,6 +105,28 @@ class Tables:
         for account in map(self.launch.account, names):
             request = account.address, self.key.avs, [1]
             await self.launch.send(account, MANAGER, manager, "deregisterFromOperatorSets", request)
+
+    async def allocate(self, name: str, magnitude: int) -> None:
+        account = self.launch.account(name)
+        manager = self.launch.rehearsal.addresses.allocation_manager
+        change = account.address, [(self.key, [STRATEGY], [magnitude])]
+        await self.launch.send(account, MANAGER, manager, "modifyAllocations", *change)
+
+    async def set_threshold(self, threshold: int) -> None:
+        """Reset the destination chain to its own table with other terms, without the timelock's delay."""
+        verifier = self.verifier(1)
+        contracts = read_invitation(self.launch)["chain"]["contracts"]
+        terms = contracts["reports"], threshold, 1
+        data = verifier.contract.encode_call("reset", self.key, (await self.latest(1)).snapshot, terms)
+        await verifier.anvil.fund(contracts["timelock"], 10**18)
+        await verifier.anvil.request("anvil_impersonateAccount", contracts["timelock"])
+        call = {"from": contracts["timelock"], "to": str(verifier.address), "data": "0x" + data.hex()}
+        await transact(verifier.anvil.rpc, call)
+
+    async def forge(self, signers: tuple[str, ...]) -> None:
+        """Hand the first destination chain over to a table that the stake chain lacks."""
+        latest = await self.latest(1)
+        await self.hand_over((latest.timestamp + 1).to_bytes(4) + latest.snapshot[4:], signers)
 
     async def hand_over(self, snapshot: bytes, signers: tuple[str, ...] = MEMBERS) -> None:
         verifier = self.verifier(1)
@@ -117,3 +148,27 @@ class Tables:
             }
             certificate = certify(table, message, signatures, backend)
         await verifier.send("handOver", self.key, snapshot, certificate.encode())
+
+
+class TablesOnThreeChains(Tables):
+    async def finalize(self) -> None:
+        rehearsal = self.launch.rehearsal
+        await replace(rehearsal, chains=rehearsal.chains[:2]).finalize()
+        await self.pass_time(1)
+
+
+@asynccontextmanager
+async def add_second_destination(tables: Tables) -> AsyncIterator[Tables]:
+    """Add a seeded chain, which has the index 2."""
+    launch = tables.launch
+    now = await launch.source.block_timestamp()
+    async with Anvil.start(chain_id=SECOND_DESTINATION, genesis_timestamp=now) as anvil:
+        (first,) = launch.settings()["chains"]
+        launch.edit(chains=[first, first | {"chain_id": SECOND_DESTINATION, "rpc_url": anvil.rpc_url}])
+        rehearsal = replace(launch.rehearsal, chains=(*launch.rehearsal.chains, anvil))
+        both = TablesOnThreeChains(replace(launch, rehearsal=rehearsal), tables.curve)
+        await both.pass_time(12)
+        launch.file.with_name("network.yaml").unlink()
+        await launch.apply("owner")
+        assert (await both.latest(2)).snapshot == (await both.latest(1)).snapshot
+        yield both

@@ -1,0 +1,135 @@
+"""After a false handover, `avs apply`, `avs check` and `guardian resume` leave the forgers no chain."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from support.guides.avs_destination import (
+    DELAY_S,
+    MEMBERS,
+    SECOND_DESTINATION,
+    Tables,
+    add_second_destination,
+    launch_seeded,
+)
+from support.guides.avs_launch import Launch, changes
+from support.guides.avs_own_tables import check_avs
+from support.guides.saved_launches import SavedLaunches
+from typer.testing import CliRunner
+
+from hourglass.avs.steps import make_plan
+from hourglass.avs.steps.own_tables import plan_upkeep
+from hourglass.cli.app import app
+from hourglass.reasons import Reason
+
+pytestmark = pytest.mark.processes
+
+DESTINATION = 31_338
+BOTH = DESTINATION, SECOND_DESTINATION
+
+
+@pytest.fixture
+async def tables(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Tables]:
+    async with launches.restore(tmp_path, launch_seeded, curve="ecdsa") as launch:
+        yield Tables(launch, "ecdsa")
+
+
+async def guardian(launch: Launch, command: str, *chains: int) -> list[str]:
+    """Run a command of `hourglass guardian`, and return each chain's state."""
+    folder = launch.file.parent
+    key = folder / ("guardian.key" if command == "stop" else "owner.key")
+    line = ["guardian", command, "--key", str(key), "--network", str(folder / "network.yaml"), "-o", "json"]
+    line += [f"--chain={chain}" for chain in chains]
+    ran = await asyncio.to_thread(CliRunner().invoke, app, line, catch_exceptions=False)
+    return [row["state"] for row in json.loads(ran.stdout)]
+
+
+async def apply(launch: Launch, *chains: int) -> list[list[str]]:
+    """Apply as the owner, and return the verbs of each chain's transactions."""
+    sent = (await launch.apply("owner"))["sent"]
+    return [[row["change"].split()[0] for row in sent if row["chain"] == chain] for chain in chains]
+
+
+async def list_problems(launch: Launch) -> list[tuple[str, str, str]]:
+    rows = await check_avs(launch, "handovers")
+    reasons = Reason.TABLE_FALSE.code, Reason.TABLE_OVERDUE.code
+    return [(row["verdict"], row["reason"], row["about"]) for row in rows if row.get("reason") in reasons]
+
+
+async def test_a_chain_that_the_forgers_have_spared_is_reset_too_and_stays_stopped_until_then(
+    tables: Tables,
+) -> None:
+    async with add_second_destination(tables) as tables:
+        launch = tables.launch
+        await tables.forge(MEMBERS[:2])
+        await guardian(launch, "stop")
+        assert await guardian(launch, "resume", *BOTH) == ["scheduled"] * 2
+        await tables.pass_time(DELAY_S)
+        assert await guardian(launch, "resume", SECOND_DESTINATION) == ["failed"], "the forgers are members"
+        assert await list_problems(launch) == [
+            ("fails", Reason.TABLE_FALSE.code, f"operator set 1, chain {chain}") for chain in BOTH
+        ]
+
+        await tables.join("operator-4")
+        await tables.leave(*MEMBERS[:2])
+        table = await tables.refresh(12)
+        assert await apply(launch, *BOTH) == [["schedule"]] * 2
+        await tables.pass_time(DELAY_S)
+        assert await apply(launch, *BOTH) == [["execute"]] * 2
+        assert [(await tables.latest(chain)).snapshot for chain in (1, 2)] == [table.snapshot] * 2
+        assert await guardian(launch, "resume", *BOTH) == ["running"] * 2
+
+
+async def test_former_members_with_a_quorum_delay_a_resume_until_the_handover(tables: Tables) -> None:
+    launch = tables.launch
+    await guardian(launch, "stop", DESTINATION)
+    await guardian(launch, "resume", DESTINATION)
+    await tables.pass_time(DELAY_S)
+    await tables.join("operator-4")
+    await tables.leave(*MEMBERS[:2])
+    table = await tables.refresh(12)
+    assert await guardian(launch, "resume", DESTINATION) == ["failed"]
+    about = f"operator set 1, chain {DESTINATION}"
+    assert await list_problems(launch) == [("warns", Reason.TABLE_OVERDUE.code, about)]
+    assert changes(await launch.plan()) == [], "honest leavers get the grace period"
+    await tables.hand_over(table.snapshot)
+    assert await guardian(launch, "resume", DESTINATION) == ["running"]
+
+
+async def test_a_reset_that_was_scheduled_before_a_forgery_is_cancelled(tables: Tables) -> None:
+    launch = tables.launch
+    await tables.set_threshold(9_000)
+    assert await apply(launch, DESTINATION) == [["schedule"]]
+    await tables.set_threshold(6_666)
+    await tables.join("operator-4")
+    await tables.allocate("operator-4", 10**18)
+    for name in MEMBERS:
+        await tables.allocate(name, 15 * 10**16)
+    await tables.hand_over((await tables.refresh(12)).snapshot)
+    await tables.pass_time(12)
+    await tables.forge(("operator-4",))
+    # The scheduled table does not list the forger, but the published handovers lead from it to the false one.
+    await tables.leave("operator-4")
+    await tables.pass_time(DELAY_S)
+    assert await apply(launch, DESTINATION) == [["cancel"]]
+
+
+async def test_a_false_table_of_a_set_that_the_file_has_dropped_is_still_reported(tables: Tables) -> None:
+    launch = tables.launch
+    await tables.forge(MEMBERS[:2])
+    await tables.verifier(1).anvil.fund(tables.verifier(1).address, 0)
+    settings = launch.settings()
+    launch.edit(
+        operator_sets=[settings["operator_sets"][0] | {"id": 2}],
+        chains=[settings["chains"][0] | {"operator_set": 2}],
+    )
+    assert await list_problems(launch) == [
+        ("fails", Reason.TABLE_FALSE.code, f"operator set 1, chain {DESTINATION}")
+    ]
+    async with launch.open() as deployment:
+        notes = (await make_plan(deployment)).notes
+        upkeep = await plan_upkeep(deployment)
+    assert any("false table of operator set 1" in note.text for note in notes)
+    assert DESTINATION not in [change.chain_id for change in upkeep]
