@@ -61,17 +61,22 @@ async def next_turn(site: AvsSite, changes: Sequence[Change]) -> NextBatch:
     transactions = cancellations
     contents = {}
     held: Counter[int] = Counter()
-    for group in _group_operations(same_sender, has_delay=await timelock.delay_s() > 0):
-        due = await timelock.next_calls([change.call for change in group])
+    groups = _group_operations(same_sender, has_delay=await timelock.delay_s() > 0)
+    steps = [await timelock.next_calls([change.call for change in group]) for group in groups]
+    shared = None if groups[-1][0].is_separate else steps[-1].operation
+    for group, due in zip(groups, steps, strict=True):
+        # The next batch executes such an operation, because the shared one may replace this batch's sender.
+        follows = shared if group[0].follows_shared else None
+        execute = None if follows else due.execute
         calls = [
             Change(site.chain_id, f"{verb} the timelock operation 0x{due.operation.id.hex()}", call, owner)
-            for verb, call in (("schedule", due.schedule), ("execute", due.execute))
+            for verb, call in (("schedule", due.schedule), ("execute", execute))
             if call is not None
         ]
         if calls:
             contents[calls[0]] = "; ".join(change.description for change in group)
         transactions += calls
-        held[due.operation.ready_at] += len(group)
+        held[max(due.operation.ready_at, follows.ready_at if follows else 0)] += len(group)
     if transactions:
         return NextBatch(owner, tuple(transactions), contents=contents)
     return NextBatch(owner, (), *min(held.items()))

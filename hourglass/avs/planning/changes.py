@@ -22,6 +22,8 @@ class Change:
     creates: Address | None = None
     is_separate: bool = False
     """True if a timelock with a delay makes the call in an operation of its own."""
+    follows_shared: bool = False
+    """True if that operation is scheduled with the operation of the other changes, but executed only after it."""
     is_cancellation: bool = False
     """True if the call cancels a timelock operation. It is sent together with the timelock's next calls."""
 

@@ -1,17 +1,28 @@
 """Steps that set up the AVS in EigenLayer: metadata, operator sets, the slasher, admission and table generation."""
 
-from dataclasses import astuple
+from collections.abc import Sequence
+from dataclasses import astuple, replace
 
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, AvsSite
+from hourglass.avs.deployment import (
+    KEYS,
+    MANAGER,
+    REGISTRAR,
+    TABLE_REGISTRY,
+    TIMELOCK,
+    AvsDeployment,
+    AvsSite,
+)
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
 from hourglass.avs.planning.discovery import build_terms
 from hourglass.avs.planning.probes import probe_calculator, probe_strategy
 from hourglass.avs.slashing.slasher import ACCUSER_ROLE, ADMIN_ROLE, SLASHER, VETOER_ROLE
 from hourglass.avs.steps.contracts import describe_creation
+from hourglass.avs.steps.ownership import proposers
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.encoding.codec import declare_functions, load_contract
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, Address, format_addresses
@@ -164,16 +175,46 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
         if not (numbers := [number for number in members if operator in members[number]]):
             continue
         if operator in seen or operator in removed:
-            # An operator could void an operation that also ejects it, by leaving first. Eject it in a later one.
-            if not removed:
-                description = f"eject {operator} from the operator sets {numbers}"
-                yield manager.change(description, "deregisterFromOperatorSets", (operator, avs, numbers))
+            # An operator voids an ejection by leaving that set first, so nothing else may share its operation.
+            for number in numbers:
+                ejection = _build_ejection(deployment, operator, number)
+                yield replace(ejection, is_separate=True, follows_shared=True)
         else:
             yield Note(
                 site.chain_id,
                 f"{operator} joined before admission was required, and remains a member. Add it to `operators` "
                 "and apply the file. To eject it, then remove it and apply the file again.",
             )
+    absent = [
+        (operator, number) for operator in unlisted for number in members if operator not in members[number]
+    ]
+    for cancellation in await _cancel_ejections(deployment, absent):
+        yield cancellation
+
+
+def _build_ejection(deployment: AvsDeployment, operator: Address, number: int) -> Change:
+    description = f"eject {operator} from operator set {number}"
+    request = operator, deployment.avs, [number]
+    return _manager(deployment).change(description, "deregisterFromOperatorSets", request)
+
+
+async def _cancel_ejections(deployment: AvsDeployment, absent: Sequence[tuple[Address, int]]) -> list[Change]:
+    """Cancel the scheduled ejections of operators that have left by themselves, which would stay pending for good."""
+    site = deployment.stake
+    if not absent or (timelock := await Timelock.find(site.chain, site.timelock)) is None:
+        return []
+    changes = []
+    for operator, number in absent:
+        operation = await timelock.operation([_build_ejection(deployment, operator, number).call])
+        if operation.ready_at and (cancellers := await proposers(site)):
+            description = (
+                f"cancel the timelock operation 0x{operation.id.hex()}, because {operator} has left operator set "
+                f"{number}"
+            )
+            target = Target(site, TIMELOCK, site.timelock)
+            change = target.change(description, "cancel", operation.id, by=cancellers[0])
+            changes.append(replace(change, is_cancellation=True))
+    return changes
 
 
 async def request_tables(deployment: AvsDeployment) -> Findings:

@@ -170,10 +170,10 @@ async def test_apply_after_a_file_edit_changes_only_what_differs(launch: Launch)
     )
     deployed = [change.split()[1] for change in changes(await launch.plan()) if change.startswith("deploy")]
     assert deployed == ["slasher", "judge"], "a slasher's strategies are permanent"
-    for key in ("owner", "operator-5"):
-        assert (SOURCE, "timelock") in waits(await launch.apply(key))
-        await launch.pass_time(DELAY_S)
-        answer = await launch.apply(key)
+    assert (SOURCE, "timelock") in waits(await launch.apply("owner"))
+    await launch.pass_time(DELAY_S)
+    assert not (await launch.apply("owner"))["complete"], "only the new owner can execute the ejection"
+    answer = await launch.apply("operator-5")
     assert answer["complete"]
 
     await assert_only_timelocks_rule(

@@ -116,6 +116,33 @@ async def test_a_reset_that_was_scheduled_before_a_forgery_is_cancelled(tables: 
     assert await apply(launch, DESTINATION) == [["cancel"]]
 
 
+@pytest.mark.parametrize("leaves_first", [False, True])
+async def test_ejection_and_reset_take_two_delays(tables: Tables, leaves_first: bool) -> None:
+    launch = tables.launch
+    source = launch.source.chain_id
+    await tables.join("operator-4")
+    await tables.allocate("operator-4", 10**18)
+    await tables.forge(MEMBERS)
+    launch.edit(operators=[launch.address("operator-4")])
+    assert (await apply(launch, source))[0].count("schedule") == 4
+    await tables.pass_time(DELAY_S)
+    if leaves_first:
+        await tables.leave(MEMBERS[2])
+    (batch,) = (await launch.command("avs", "apply", str(launch.file), "-y"))["batches"]
+    calls = json.loads(await asyncio.to_thread(Path(batch["file"]).read_text))["transactions"]
+    assert len(calls) == 1 + leaves_first, "the admission ends before any ejection"
+    (verbs,) = await apply(launch, source)
+    assert (verbs.count("cancel"), verbs.count("execute")) == ((1, 3) if leaves_first else (0, 4))
+
+    await tables.pass_time(12)
+    await apply(launch)
+    await tables.finalize()
+    assert await apply(launch, DESTINATION) == [["schedule"]]
+    await tables.pass_time(DELAY_S)
+    assert await apply(launch, DESTINATION) == [["execute"]]
+    assert (await list_problems(launch), changes(await launch.plan())) == ([], [])
+
+
 async def test_a_false_table_of_a_set_that_the_file_has_dropped_is_still_reported(tables: Tables) -> None:
     launch = tables.launch
     await tables.forge(MEMBERS[:2])
