@@ -1,7 +1,9 @@
 """Finds the operator tables whose signatures a destination chain may still need, to get its next table.
 
 Tables are handed over in order, so a chain needs its own latest table and every later one. A chain that cannot be read
-counts as needing every unexpired table, because a missed handover freezes the chain until the owner resets it.
+counts as needing every unexpired table, because a missed handover freezes the chain until the owner resets it. So does
+a chain that the settings may lack: no contract lists an AVS's destination chains, and one with only feeds leaves no
+trace on the stake chain.
 """
 
 from collections.abc import Collection, Sequence
@@ -9,6 +11,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from hourglass.avs.config import DestinationChain
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, ConnectionConfig
@@ -22,10 +25,12 @@ from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.secrets.redaction import redact
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, ChainId, OperatorSetId
 
 USUAL_HANDOVER_S = 30 * 60
 """The time from an exit until its table has reached every chain: a refresh, finality, and the aggregators' polls."""
+USUAL_THRESHOLD = BasisPoints(DestinationChain.model_fields["threshold"].default)
+"""The threshold that is assumed for a chain whose terms are unknown."""
 
 
 class _Position(NamedTuple):
@@ -34,6 +39,7 @@ class _Position(NamedTuple):
     latest: int
     """The timestamp of its latest table, or 0 if a handover from any table may be needed."""
     text: str
+    threshold: BasisPoints = USUAL_THRESHOLD
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +50,9 @@ class HandoverDuty:
     replaced_at: int | None
     """The timestamp of the stake chain's next table, or None for its latest."""
     chains: tuple[str, ...]
-    """A sentence about each chain that has no later table, or may have none."""
+    """A sentence about each chain that has no later table or may have none, and then about each other chain."""
+    threshold: BasisPoints
+    """The highest share of the stake that a chain without a later table requires."""
 
     @property
     def expires_at(self) -> int:
@@ -77,6 +85,8 @@ class Destinations:
     config: ChainConfig
     endpoints: Sequence[ConnectionConfig]
     """The party's other chains. They may lack a destination chain, or include other chains."""
+    lists_all: bool = False
+    """True if the endpoints come from the AVS's own network file, which has every destination chain."""
 
     async def find_duties(self, sets: Collection[OperatorSetId]) -> list[HandoverDuty]:
         """Return the sets' duties, beginning with each set's latest table. Raises ChainError for the stake chain."""
@@ -100,12 +110,19 @@ class Destinations:
         successor: StoredTable | None = None
         timestamp = await source.read_latest_timestamp(operator_set)
         while timestamp and not has_expired(timestamp, source.block.timestamp):
-            if not (behind := tuple(position.text for position in positions if position.latest <= timestamp)):
+            if not (behind := [position for position in positions if position.latest <= timestamp]):
                 break
             stored = await source.require_table(operator_set, timestamp)
             if stored.rows:
                 table = await self.source.operator_table(operator_set, timestamp)
-                duties.append(HandoverDuty(table, successor.timestamp if successor else None, behind))
+                chains = [position.text for position in behind] + [
+                    f"{position.text} It no longer needs this one."
+                    for position in positions
+                    if position not in behind
+                ]
+                threshold = max(position.threshold for position in behind)
+                replaced_at = successor.timestamp if successor else None
+                duties.append(HandoverDuty(table, replaced_at, tuple(chains), threshold))
             successor = stored
             timestamp = stored.previous
         return duties
@@ -125,6 +142,13 @@ class Destinations:
             chains = f"chain {' or '.join(map(str, unlisted))}" if unlisted else "a destination chain"
             text = f"The settings have no endpoint of {chains} under `chains`, so its tables are unknown."
             positions.append(_Position(0, text))
+        elif not self.lists_all:
+            checked = ", ".join(str(endpoint.chain_id) for endpoint in self.endpoints)
+            text = (
+                f"Only the chains in the settings were checked: {checked}. Any other destination chain may need the "
+                "agent until the table expires, so stop it earlier only if the AVS confirms that it has no other."
+            )
+            positions.append(_Position(0, text))
         return positions
 
     async def _read_position(
@@ -139,11 +163,14 @@ class Destinations:
                     return None
                 destination = await VerifierAtBlock.at_head(chain, verifier)
                 latest = await destination.read_latest_timestamp(operator_set)
+                threshold = (await destination.read_terms(operator_set)).threshold or USUAL_THRESHOLD
         except (ChainError, ConfigError) as error:
             return _Position(0, redact(f"{name} could not be read: {error.detail or error.reason.summary}"))
         if not latest or has_expired(latest, destination.block.timestamp):
-            return _Position(0, f"{name} has no valid table, and the owner's reset may install this one.")
-        return _Position(latest, f"{name} has the table of {format_timestamp(latest)}.")
+            return _Position(
+                0, f"{name} has no valid table, and the owner's reset may install this one.", threshold
+            )
+        return _Position(latest, f"{name} has the table of {format_timestamp(latest)}.", threshold)
 
 
 async def open_other_chain(source: EvmChain, endpoint: ConnectionConfig, stack: AsyncExitStack) -> EvmChain:

@@ -21,7 +21,7 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error, value_errors
-from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId
+from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import (
     StreamRights,
     agent_users,
@@ -36,8 +36,6 @@ from messages.subjects import agent_consumer_name, aggregator_consumer_name
 
 OBSERVER_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]+")
 MAX_LISTED_EXECUTIONS = 20
-LOWEST_HANDOVER_THRESHOLD = BasisPoints(6_666)
-"""Mirrors the constant in `AvsVerifier.sol`."""
 OperatorSets = tuple[OperatorSetId, ...]
 
 
@@ -181,7 +179,8 @@ async def read_operators(
     skipped = [table for table, members in latest.items() if members.isdisjoint(revoked)]
     try:
         attempts = await find_open_attempts(chain, sets, TerminalProgress(), skipped)
-        duties = await Destinations(chain, network.chain, network.chains).find_duties(sets) if network else []
+        destinations = Destinations(chain, network.chain, network.chains, lists_all=True) if network else None
+        duties = await destinations.find_duties(sets) if destinations else []
     except ChainError as error:
         detail = (
             "The bus is unchanged, because the operators of running executions or handovers could not be read: "
@@ -290,10 +289,11 @@ def _report_handovers(
     for duty in duties:
         table = duty.table
         others = table.weight_of(table.members.difference(revoked))
-        if not quorum_reached(others, table.total_weights, LOWEST_HANDOVER_THRESHOLD):
+        if not quorum_reached(others, table.total_weights, duty.threshold):
             print_warning(
                 f"Without the revoked operators, the table of operator set {table.operator_set.number} of "
-                f"{format_timestamp(table.reference_timestamp)} cannot sign a handover. {' '.join(duty.chains)} The "
+                f"{format_timestamp(table.reference_timestamp)} cannot sign a handover, which needs "
+                f"{duty.threshold / 100:g}% of the stake. {' '.join(duty.chains)} The "
                 "owner must reset each chain that has no later table, with `hourglass avs apply`."
             )
 

@@ -41,7 +41,7 @@ async def chains():
 async def list_duties(chains, endpoints, reports=REPORTS):
     config = ChainConfig(**chains.settings, reports=reports and str(reports))
     async with connect(chains) as (source, _):
-        return await Destinations(source, config, endpoints).find_duties([chains.key])
+        return await Destinations(source, config, endpoints, lists_all=True).find_duties([chains.key])
 
 
 async def needed_until(chains, operator, endpoints):

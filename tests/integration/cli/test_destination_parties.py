@@ -8,7 +8,13 @@ from typing import Any
 
 import pytest
 from support.chain.real_safe import RealSafe
-from support.guides.avs_destination import DELAY_S, MEMBERS, Tables, choose_destination
+from support.guides.avs_destination import (
+    DELAY_S,
+    MEMBERS,
+    Tables,
+    add_second_destination,
+    choose_destination,
+)
 from support.guides.avs_launch import Launch
 from support.guides.avs_operators import make_keystores_cheap, waits
 from support.guides.avs_own_tables import check_avs, editing, examine, join_as, read_invitation
@@ -16,6 +22,7 @@ from support.guides.saved_launches import SavedLaunches
 from typer.testing import CliRunner
 
 from hourglass.avs.deployment import MANAGER
+from hourglass.avs.membership.handover_duties import Destinations
 from hourglass.certificate.table_rule import Remedy
 from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S, REFRESH_INTERVAL_S
 from hourglass.chain.tables.acceptance import TableChecker, TableId
@@ -173,10 +180,42 @@ async def test_a_leaver_keeps_its_agent_and_its_bus_access_until_the_handover(ta
     assert left["handover expected by"] < left["handover needed until"]
     await tables.hand_over(without.snapshot)
     left = await launch.command("avs", "leave", settings, "--yes")
-    assert (left["agent needed"], left["handover needed until"], await is_admitted()) == (False, None, False)
+    assert (left["agent needed"], await is_admitted()) == (True, False), (
+        "the agent's settings may lack a chain"
+    )
+    assert left["handover needed until"] == format_timestamp(with_leaver.timestamp + OWN_TABLE_LIFETIME_S)
+    assert f"were checked: {DESTINATION}." in str(left["waiting"])
     with editing(settings) as agent:
         del agent["chains"]
     assert (await launch.command("avs", "leave", settings, "--yes"))["agent needed"]
+    await tables.pass_time(OWN_TABLE_LIFETIME_S)
+    left = await launch.command("avs", "leave", settings, "--yes")
+    assert (left["agent needed"], left["handover needed until"]) == (False, None)
+
+
+async def test_a_leaver_that_lists_one_of_two_chains_is_still_needed(tables: Tables) -> None:
+    async with add_second_destination(tables) as tables:
+        await tables.leave(MEMBERS[0])
+        await tables.hand_over((await tables.refresh(12)).snapshot)
+        leaver = tables.launch.account(MEMBERS[0]).address
+        network = load_network(tables.launch.file.with_name("network.yaml"))
+        async with network.connect() as chain:
+            for listed in (network.chains, network.chains[:1]):
+                duties = await Destinations(chain, network.chain, listed).find_duties([tables.key])
+                assert any(leaver in duty.table.members for duty in duties)
+
+
+@pytest.mark.parametrize(("threshold", "is_blocked"), [(6_666, False), (6_667, True)])
+async def test_the_bus_warns_if_a_revocation_blocks_the_chains_own_threshold(
+    tables: Tables, capsys: pytest.CaptureFixture[str], threshold: int, is_blocked: bool
+) -> None:
+    await tables.set_threshold(threshold)
+    network = load_network(tables.launch.file.with_name("network.yaml"))
+    async with network.connect() as chain:
+        await read_operators(
+            chain, (tables.key,), [tables.launch.account(MEMBERS[0]).address], False, network
+        )
+    assert ("cannot sign a handover" in " ".join(capsys.readouterr().err.split())) == is_blocked
 
 
 async def test_doctor_and_join_report_what_keeps_a_node_from_handovers(tables: Tables) -> None:
