@@ -435,6 +435,15 @@ class PendingDeliveries:
                 delivery.delivered = None
                 delivery.progress.reset(now)
 
+    def reopen(self, delivery: PendingDelivery, now: float) -> None:
+        """Make a delivery due again that its destination chain has lost, even if it was pruned meanwhile."""
+        key = delivery.arguments.execution_id, delivery.arguments.phase_index
+        if key not in self.deliveries:
+            entries = *self.deliveries.items(), (key, delivery)
+            self.deliveries = dict(sorted(entries, key=lambda entry: entry[1].completed))
+        self.deliveries[key].delivered = None
+        self.deliveries[key].progress.reset(now)
+
     def _prune(self, block: BlockNumber) -> None:
         """Drop the oldest abandoned deliveries, and all entries that are too old for a reorg to affect."""
         self._pruned_at, settled = block, BlockNumber(block - self.rewind_blocks)

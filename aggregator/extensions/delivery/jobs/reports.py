@@ -10,11 +10,13 @@ Each destination chain has its own RPC endpoint, account and budget, so an outag
 
 import asyncio
 from collections.abc import Coroutine, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
+from aggregator.extensions.delivery.jobs.reorg_watch import ReorgWatch
 from aggregator.leader_rotation import WorkState, retry_forever
 from aggregator.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
@@ -51,8 +53,9 @@ PENDING_STATES = (WorkState.DUE, WorkState.FAILING)
 FINALITY_POLL_S = 12.0
 """Seconds between two reads of the finalized block. This equals Ethereum's block time."""
 MAX_REMEMBERED_TABLES = 1_024
-CHECKS_UNTIL_FINAL = 2
-"""How many times a delivery must be confirmed on the destination chain before it counts as safe from reorgs."""
+CHECKS_UNTIL_CONFIRMED = 2
+"""How many times the destination chain must show a delivery before it counts as done, and passes to the reorg watch."""
+REORG_POLL_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,10 +215,28 @@ class ReportWork(DeliveryWork):
     _finalized: BlockNumber = BlockNumber(-1)
     _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
     """An `asyncio.Event` that is set when a result is waiting for its block to be finalized."""
+    _reorg_watch: ReorgWatch = field(default_factory=ReorgWatch)
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """Return the base job's background tasks, plus a task that polls the finalized block."""
-        return *super().background_pollers(), self._follow_finality()
+        """Return the base job's background tasks, plus those for the finalized block and for late reorgs."""
+        return *super().background_pollers(), self._follow_finality(), self._watch_for_reorgs()
+
+    async def _watch_for_reorgs(self) -> None:
+        """Make a confirmed delivery due again if the destination chain has lost it."""
+        while True:
+            await asyncio.sleep(REORG_POLL_S)
+            # The checks stay due, and the chain's other work reports a failed endpoint.
+            with suppress(ChainError):
+                for delivery in self._reorg_watch.list_due(self.now):
+                    await self._check_for_reorg(delivery)
+
+    async def _check_for_reorg(self, delivery: PendingDelivery) -> None:
+        if await self.deliveries.remote.is_delivered(*delivery.workflow_phase, delivery.arguments.number):
+            self._reorg_watch.record_present(delivery, self.now)
+            return
+        self._reorg_watch.discard(delivery)
+        self.pending.reopen(delivery, self.now)
+        self.wakeup.set()
 
     async def _follow_finality(self) -> None:
         """Poll the source chain's finalized block. Polling pauses while no result is waiting for finality."""
@@ -273,12 +294,13 @@ class ReportWork(DeliveryWork):
         """Record that a result was delivered.
 
         The job does not follow the destination chain's events, so it would not notice a reorg there. The delivery
-        therefore becomes final only after repeated checks.
+        is therefore checked again.
         """
         super()._mark_delivered(delivery)
         self.delivered(delivery.arguments.execution_id)
-        if delivery.progress.rechecks >= CHECKS_UNTIL_FINAL:
+        if delivery.progress.rechecks >= CHECKS_UNTIL_CONFIRMED:
             delivery.delivered = delivery.completed
+            self._reorg_watch.add(delivery, self.now)
 
     def earliest_start_time(self, delivery: PendingDelivery) -> float:
         """Return the time at which this node may send the delivery.

@@ -410,6 +410,31 @@ def test_a_redelivery_is_checked_for_a_reorg_too() -> None:
     assert (there.delivered, there.sent) == ([1], 3)
 
 
+@pytest.mark.parametrize("age_s", [100, 600, 3_400])
+def test_a_late_reorg_of_the_destination_causes_a_redelivery(age_s: int) -> None:
+    async def story(home: Home, there: Elsewhere, work: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        home.complete(1)
+        await asyncio.sleep(age_s)
+        assert [delivery.state for delivery in work.pending.deliveries.values()] == ["delivered"]
+        work.pending.deliveries.clear()
+        there.delivered.clear()
+        await asyncio.sleep(age_s + 120)
+
+    there = play(story)
+    assert (there.delivered, there.sent) == ([1], 2)
+
+
+def test_the_checks_for_a_reorg_end_after_an_hour() -> None:
+    async def story(home: Home, _: Elsewhere, work: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        home.complete(1)
+        await asyncio.sleep(2 * 3_600)
+        assert work._reorg_watch.list_due(float("inf")) == []
+
+    assert play(story).sent == 1
+
+
 def test_after_a_restart_nobody_signs_again_what_has_taken_effect() -> None:
     home = Home()
 
