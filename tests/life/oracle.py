@@ -75,7 +75,7 @@ NODE_DOWN = Cause("a node is down", "NodeDown", ABSENCE)
 ENDPOINT_DOWN = Cause(
     "an endpoint is down",
     "NodeNotReady chain_unreachable",
-    f"ChainLags|FeedAuditIncomplete|FeedStands|ScheduleStands chain_unreachable|{STALL}",
+    f"ChainLags|FeedAuditIncomplete|FeedStands|ScheduleStands (chain_unreachable|transaction)|{STALL}",
 )
 PHASES_MISSED = Cause("no phase has had a result since an endpoint was down", None, ENDPOINT_DOWN.named_by)
 """An agent that has missed three phases in a row is not ready until it signs one."""
