@@ -143,6 +143,8 @@ class AvsDeployment:
     sites: Mapping[int, AvsSite]
     is_recorded: bool = False
     """True if the record names the AVS's address, which it does once the AVS has had a state machine."""
+    omitted: Mapping[int, ChainRecord] = field(default_factory=dict)
+    """The record's entries of chains that the file lacks. A chain that is listed again keeps its contracts."""
 
     @property
     def source(self) -> AvsSite:

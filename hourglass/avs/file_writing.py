@@ -26,6 +26,7 @@ SOURCE_ROLES = {"state_machine", "deliveries", "schedules", "reports", "releases
 async def write_record(path: Path, deployment: AvsDeployment) -> None:
     """Record the contracts that exist. Raises ChainError or ConfigError."""
     chains = {site.chain_id: await _chain_record(site) for site in deployment.sites.values()}
+    chains |= deployment.omitted
     # An AVS that is getting a new state machine keeps its address, which nothing else may state.
     is_settled = deployment.is_recorded or chains[deployment.source.chain_id].contracts.state_machine
     avs = str(deployment.avs) if is_settled else None

@@ -115,7 +115,8 @@ class DestinationTables:
         if handovers >= LOW_HANDOVERS:
             return passes(seen)
         advice = (
-            f"Send ether to {verifier} on that chain, or ask the AVS's owner to run `hourglass avs apply`."
+            f"Ask the AVS's owner to run `hourglass avs apply`. Unless a chain has a false table, whose forgers could "
+            f"waste it, anyone can also send ether to {verifier} on that chain."
         )
         return warns(f"{seen} Aggregators pay for later ones themselves.", advice=advice)
 

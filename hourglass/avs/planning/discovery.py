@@ -89,7 +89,8 @@ async def find_deployment(
         site.place("timelock", TIMELOCK, 0, owners, owners, str(ZERO_ADDRESS), salt=named)
     source, stake = sites[config.chain.chain_id], sites[config.core_chain.chain_id]
     avs = await _find_avs(config, record, source) or stake.timelock
-    deployment = AvsDeployment(config, avs, sites, is_recorded=record.avs is not None)
+    omitted = {chain_id: entry for chain_id, entry in record.chains.items() if chain_id not in sites}
+    deployment = AvsDeployment(config, avs, sites, is_recorded=record.avs is not None, omitted=omitted)
     await _place_on_source(deployment)
     if config.operator_sets:
         await _place_registrar(deployment)

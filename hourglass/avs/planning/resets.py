@@ -4,20 +4,27 @@ A reset waits in the timelock with a fixed table. It helps only if that table is
 and if the chain can then catch up with the stake chain by handovers.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
 from hourglass.avs.config import DestinationChain, OperatorSetConfig
-from hourglass.avs.deployment import OWN_VERIFIERS, TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.deployment import MANAGER, OWN_VERIFIERS, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.values import Curve, format_shares
+from hourglass.certificate.table_rule import table_lifetime
 from hourglass.certificate.takeover_rule import Takeover, TakeoverRule
 from hourglass.chain.block_time import require_block
 from hourglass.chain.quorum_limits import DAY_S, OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.comparison import Comparison
 from hourglass.chain.tables.stored import HandoverTerms, StoredTable, has_expired
 from hourglass.common.timestamps import format_timestamp
-from hourglass.operations.admin.table_audit import SetAudit, audit_set, decode_weights, list_audited_sets
+from hourglass.operations.admin.table_audit import (
+    Forgers,
+    SetAudit,
+    audit_set,
+    decode_weights,
+    list_audited_sets,
+)
 from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId, format_addresses
 
 LOWEST_THRESHOLD = 6_666
@@ -37,7 +44,7 @@ class Cause(Enum):
 
     UNSEEDED = "has no table yet"
     FALSE_TABLE = "has a false table"
-    FORGEABLE = "can get a false table from the signers of a false handover"
+    FORGEABLE = "still trusts signers of a false handover"
     EXPIRED = "has only expired tables"
     OTHER_TERMS = "has other terms for handovers than the file"
     SIGNERS_LEFT = "lacks a handover, and too many of its signers have left"
@@ -51,9 +58,9 @@ class StakeTables:
     tables: Sequence[StoredTable]
     """The unexpired tables, oldest first."""
     finalized_block: int
-    members: Mapping[Address, Address]
-    """The current members, by the ID that their rows have."""
     rule: TakeoverRule
+    forgers_to_remove: str | None
+    """A sentence on the signers of a false handover that the AVS still has or admits, and how to remove them."""
 
     @property
     def finalized(self) -> list[StoredTable]:
@@ -77,6 +84,8 @@ class DestinationTables:
     now: int
     delay_s: int
     """The timelock's current delay."""
+    lifetime_s: int
+    """The age of its latest table at which work on this chain stops."""
     comparison: Comparison
     latest: StoredTable | None = None
     stored_at: int = 0
@@ -101,11 +110,11 @@ class DestinationTables:
         # Operators that have left usually sign once more, so they too get the grace period.
         if self.have_signers_left:
             return late_at
-        return max(late_at, self.latest.timestamp + OWN_TABLE_LIFETIME_S - self.delay_s - NOTICE_S)
+        return max(late_at, self.latest.timestamp + self.lifetime_s - self.delay_s - NOTICE_S)
 
     @property
     def have_signers_left(self) -> bool:
-        """True if the next handover needs former members, or if they could forge that or a later one."""
+        """True if the next handover needs former members, or if they hold much of this table or a later one."""
         if self.takeover is not None:
             return True
         return self.latest is not None and not self.stake.can_hand_over(self.latest, self.terms.threshold)
@@ -136,14 +145,11 @@ class DestinationTables:
             return f"{name} has {format_shares(table.total_weight)}, and needs {format_shares(self.terms.min_stake)}."
         if has_expired(table.timestamp, executed_at + CATCH_UP_S):
             return f"{name} would expire before the timelock could install it, so a refresh must come first."
-        rule = self.stake.rule
-        if not rule.allows_reset(table.timestamp, self.terms.threshold, self.terms.min_stake):
-            if forgers := sorted(self.stake.members[row] for row in rule.forgers_to_eject):
-                return (
-                    f"{format_addresses(forgers)} signed a false handover, which they could send again. Eject them "
-                    "first: remove them from `operators`, and apply the file."
-                )
-            return f"{name} could be handed over to a false one by operators that have left."
+        # The reset would discard the tables that show who has forged.
+        if self.stake.forgers_to_remove is not None:
+            return self.stake.forgers_to_remove
+        if self.stake.rule.find_takeover(table.timestamp, self.terms.min_stake) is not None:
+            return f"{name}, or a later one, would let operators that have left forge results."
         # Later tables need no such test, because aggregators skip one whose operators do not sign.
         if not self.stake.can_hand_over(table, self.terms.threshold):
             return f"{name} could not be handed over, because too many of its operators have left."
@@ -173,7 +179,9 @@ async def read_destination_tables(
     audit = await _audit(
         deployment, deployment.source.verifier(entry.curve), deployment.operator_set_id(entry)
     )
-    stake = StakeTables(audit.tables, finalized_block, audit.operators, audit.rule)
+    stake = StakeTables(
+        audit.tables, finalized_block, audit.rule, await _name_forgers_to_remove(deployment, audit.forgers)
+    )
     states = []
     for chain in deployment.config.chains:
         site = deployment.sites[chain.chain_id]
@@ -181,6 +189,7 @@ async def read_destination_tables(
         terms = build_handover_terms(deployment, chain, entry)
         delay_s = await site.read(TIMELOCK, site.timelock, "getMinDelay", default=0)
         stored_at = (await require_block(site.chain, current.latest.block)).timestamp if current.latest else 0
+        max_age_s = chain.max_table_age_s if chain.operator_set == entry.id else 0
         states.append(
             DestinationTables(
                 site,
@@ -189,6 +198,7 @@ async def read_destination_tables(
                 terms,
                 current.now,
                 delay_s,
+                table_lifetime(OWN_TABLE_LIFETIME_S, max_age_s),
                 current.comparison,
                 current.latest,
                 stored_at,
@@ -197,6 +207,33 @@ async def read_destination_tables(
             )
         )
     return states
+
+
+async def _name_forgers_to_remove(deployment: AvsDeployment, forgers: Forgers) -> str | None:
+    """Return advice on the forgers that are members of any of the file's sets, or that the file lets rejoin."""
+    if not forgers.operators:
+        return None
+    config = deployment.config
+    site = deployment.stake
+    present = set(map(Address.parse, config.operators))
+    for entry in config.operator_sets:
+        key = deployment.operator_set_id(entry)
+        present.update(await site.read(MANAGER, site.eigenlayer("allocation_manager"), "getMembers", key))
+    if not (remaining := sorted(forgers.operators & present)):
+        return None
+    finding = f"{format_addresses(remaining)} signed a false handover, and could sign another."
+    if not forgers.are_proven:
+        finding = (
+            f"Some of {format_addresses(remaining)} signed a false handover, whose log this endpoint lacks. Use "
+            "another endpoint to learn which."
+        )
+    if "registrar" not in site.addresses:
+        return f"{finding} Eject them from every set first, and bar them in the AVS's own registrar."
+    if config.open_registration:
+        return (
+            f"{finding} Eject them first: turn `open_registration` off, and follow the notes of `avs plan`."
+        )
+    return f"{finding} Eject them first: remove them from `operators`, and apply the file."
 
 
 async def audit_sets(

@@ -25,6 +25,7 @@ STEPS: tuple[AvsStep, ...] = (
     mistakes.flag_minimum_stakes,
     mistakes.flag_missing_accounts,
     mistakes.flag_untested_chains,
+    mistakes.flag_omitted_chains,
     own_tables.flag_overfull_sets,
     own_tables.flag_foreign_owners,
     eigenlayer.await_tables,

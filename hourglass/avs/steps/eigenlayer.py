@@ -1,6 +1,6 @@
 """Steps that set up the AVS in EigenLayer: metadata, operator sets, the slasher, admission and table generation."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping
 from dataclasses import astuple, replace
 
 from hourglass.avs.config import OperatorSetConfig
@@ -185,10 +185,15 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
                 f"{operator} joined before admission was required, and remains a member. Add it to `operators` "
                 "and apply the file. To eject it, then remove it and apply the file again.",
             )
-    absent = [
-        (operator, number) for operator in unlisted for number in members if operator not in members[number]
-    ]
-    for cancellation in await _cancel_ejections(deployment, absent):
+    outdated = {
+        (operator, number): f"{operator} has left operator set {number}"
+        for operator in unlisted
+        for number in members
+        if operator not in members[number]
+    } | {
+        (operator, number): f"`operators` lists {operator} again" for operator in wanted for number in members
+    }
+    for cancellation in await _cancel_ejections(deployment, outdated):
         yield cancellation
 
 
@@ -198,19 +203,18 @@ def _build_ejection(deployment: AvsDeployment, operator: Address, number: int) -
     return _manager(deployment).change(description, "deregisterFromOperatorSets", request)
 
 
-async def _cancel_ejections(deployment: AvsDeployment, absent: Sequence[tuple[Address, int]]) -> list[Change]:
-    """Cancel the scheduled ejections of operators that have left by themselves, which would stay pending for good."""
+async def _cancel_ejections(
+    deployment: AvsDeployment, outdated: Mapping[tuple[Address, int], str]
+) -> list[Change]:
+    """Cancel scheduled ejections that would stay pending for good. `outdated` has the reasons, by operator and set."""
     site = deployment.stake
-    if not absent or (timelock := await Timelock.find(site.chain, site.timelock)) is None:
+    if not outdated or (timelock := await Timelock.find(site.chain, site.timelock)) is None:
         return []
     changes = []
-    for operator, number in absent:
+    for (operator, number), reason in outdated.items():
         operation = await timelock.operation([_build_ejection(deployment, operator, number).call])
         if operation.ready_at and (cancellers := await proposers(site)):
-            description = (
-                f"cancel the timelock operation 0x{operation.id.hex()}, because {operator} has left operator set "
-                f"{number}"
-            )
+            description = f"cancel the timelock operation 0x{operation.id.hex()}, because {reason}"
             target = Target(site, TIMELOCK, site.timelock)
             change = target.change(description, "cancel", operation.id, by=cancellers[0])
             changes.append(replace(change, is_cancellation=True))

@@ -77,6 +77,16 @@ async def flag_untested_chains(deployment: AvsDeployment) -> Findings:
             )
 
 
+async def flag_omitted_chains(deployment: AvsDeployment) -> Findings:
+    """Flag each chain on which the record has contracts, but that the file does not list."""
+    for chain_id in deployment.omitted:
+        yield Note(
+            deployment.source.chain_id,
+            f"The AVS has contracts on chain {chain_id}, which the file does not list. No command audits or stops "
+            "them. List the chain again, or delete its entry from the record if nothing uses them any more.",
+        )
+
+
 async def _is_new_owner(site: AvsSite) -> bool:
     """Return True if the timelock exists, and would be taken from its current owner."""
     role = OWNER_ROLES["proposer"]

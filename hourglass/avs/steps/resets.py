@@ -61,12 +61,25 @@ async def reset_destinations(deployment: AvsDeployment) -> Findings:
     for key, audit in (await audit_sets(deployment, only_dropped=True)).items():
         for chain_id, chain in audit.chains.items():
             if chain.comparison.false_table or chain.takeover:
-                state_text = "has" if chain.comparison.false_table else "can get"
+                kind = "a false" if chain.comparison.false_table else "an unsafe"
                 yield Note(
                     chain_id,
-                    f"This chain {state_text} a false table of operator set {key.number}, so `hourglass guardian "
-                    "resume` refuses it. `apply` resets that set only if you add it to `operator_sets` again.",
+                    f"This chain has {kind} table of operator set {key.number}, so `hourglass guardian resume` "
+                    "refuses it. `apply` resets that set only if you add it to `operator_sets` again.",
                 )
+    listed = set(map(deployment.operator_set_id, config.operator_sets))
+    for chain_id, resets in scheduled.items():
+        for reset in resets:
+            if reset.operator_set not in listed:
+                yield _describe_unmanaged(chain_id, reset)
+
+
+def _describe_unmanaged(chain_id: int, reset: ScheduledReset) -> Note:
+    return Note(
+        chain_id,
+        f"`apply` does not manage the timelock operation 0x{reset.operation.id.hex()}, which would discard the tables "
+        f"of operator set {reset.operator_set.number}. Execute it or cancel it with `hourglass admin`.",
+    )
 
 
 def _describe_state(state: DestinationTables, key: OperatorSetId) -> Iterator[Note]:
@@ -109,17 +122,14 @@ def _plan_reset(
         return
     kept = None
     for reset in sorted(scheduled, key=lambda reset: reset.operation.ready_at):
-        operation = f"the timelock operation 0x{reset.operation.id.hex()}"
         if reset.canceller is None:
-            yield Note(
-                site.chain_id,
-                f"`apply` does not manage {operation}, which would discard the tables of {name}. Execute it or "
-                "cancel it with `hourglass admin`.",
-            )
+            yield _describe_unmanaged(site.chain_id, reset)
         elif kept is None and (table := _find_usable_table(state, reset)):
             kept = table
         else:
-            description = f"cancel {operation}, an outdated reset of {name}"
+            description = (
+                f"cancel the timelock operation 0x{reset.operation.id.hex()}, an outdated reset of {name}"
+            )
             timelock = Target(site, TIMELOCK, site.timelock)
             change = timelock.change(description, "cancel", reset.operation.id, by=reset.canceller)
             yield replace(change, is_cancellation=True)

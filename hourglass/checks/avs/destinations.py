@@ -7,11 +7,13 @@ from hourglass.avs.config import DestinationChain
 from hourglass.avs.deployment import AvsDeployment
 from hourglass.avs.planning.resets import audit_sets
 from hourglass.avs.values import format_shares
+from hourglass.certificate.takeover_rule import Takeover
 from hourglass.chain.tables.stored import HandoverTerms
 from hourglass.checks.handovers import TERMS_ADVICE, DestinationTables, grade_false_table
 from hourglass.checks.results import CheckResult, fails, passes, warns
 from hourglass.operations.admin.table_audit import FORGERS_ADVICE, LEAVERS_ADVICE, describe_takeover
 from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import OperatorSetId
 
 
 async def check_handovers(
@@ -39,22 +41,25 @@ async def check_handovers(
 
 
 async def check_takeovers(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
-    """Report each chain that `guardian resume` would refuse, unless `check_handovers` reports its false table."""
+    """Report each destination that `guardian resume` would refuse, unless `check_handovers` reports its false table."""
     config = deployment.config
     if not (config.has_own_tables and config.chains):
         return
     listed = set(map(deployment.operator_set_id, config.operator_sets))
     for key, audit in (await audit_sets(deployment)).items():
         for chain_id, chain in audit.chains.items():
-            about = f"operator set {key.number}, chain {chain_id}"
             if chain.comparison.false_table is not None and key not in listed:
+                about = f"operator set {key.number}, chain {chain_id}"
                 yield replace(grade_false_table(chain.comparison.false_table, chain_id), about=about)
-            elif chain.takeover is not None and chain.takeover.is_by_forgers:
-                yield fails(describe_takeover(chain.takeover, key), Reason.TABLE_FALSE, FORGERS_ADVICE, about)
             elif chain.takeover is not None:
-                yield warns(
-                    describe_takeover(chain.takeover, key), Reason.TABLE_OVERDUE, LEAVERS_ADVICE, about
-                )
+                yield _grade_takeover(chain.takeover, key, chain_id)
+
+
+def _grade_takeover(takeover: Takeover, key: OperatorSetId, chain_id: int) -> CheckResult:
+    about = f"operator set {key.number}, chain {chain_id}"
+    if takeover.is_by_forgers:
+        return fails(describe_takeover(takeover, key), Reason.TABLE_FALSE, FORGERS_ADVICE, about)
+    return warns(describe_takeover(takeover, key), Reason.TABLE_OVERDUE, LEAVERS_ADVICE, about)
 
 
 def grade_terms(terms: HandoverTerms, threshold: int, min_stake: int) -> Iterator[CheckResult]:

@@ -53,8 +53,9 @@ async def resume(context: AccountContext, chain: ChainsOption = None) -> None:
 
     If the owner is a timelock, the first run schedules the call, and a run after the delay executes it. Values and
     executions from before the resumption stay unusable. If you ejected operators, resume only once each chain has an
-    operator table without them. A destination chain stays stopped while it has a false operator table, or while forgers
-    or former members can give it one. That check reads every chain of the network file. Exits with 1 if a chain fails.
+    operator table without them. With the AVS's own tables, a chain stays stopped while it has a false table, or while
+    forgers or former members could sign there. That check reads every chain of the network file. Exits with 1 if a
+    chain fails.
     """
     _ = context.account
 

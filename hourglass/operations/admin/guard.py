@@ -85,16 +85,16 @@ async def resume_guard(
 ) -> OwnerStep | None:
     """Resume a chain's guard as its owner. Return None if it is running. Raises ConfigError or ChainError.
 
-    On a destination chain that has a false operator table, or can get one from forgers or former members, the call can
-    be scheduled, but its execution raises ChainError.
+    If the AVS's own tables on the chain are false, or still let forgers or former members sign, the call can be
+    scheduled, but its execution raises ChainError.
     """
     guard = await require_guard(payer.chain, config)
     if not await guard.read_one("stopped"):
         return None
     owner = await guard.read_one("owner")
     calls = [guard.build_call("resume")]
-    if isinstance(config, OtherChainConfig) and await _would_take_effect(payer.chain, owner, calls):
-        await _require_safe_tables(connect, payer.chain, Address.parse(config.deliveries))
+    if await _would_take_effect(payer.chain, owner, calls) and await _has_own_tables(payer.chain, config):
+        await _require_safe_tables(connect, payer.chain.chain_id)
     return await send_as_owner(payer, owner, calls)
 
 
@@ -104,34 +104,39 @@ async def _would_take_effect(chain: EvmChain, owner: Address, calls: list[CallCo
     return (await timelock.next_calls(calls)).execute is not None or not await timelock.delay_s()
 
 
-async def _require_safe_tables(connect: ConnectChains, chain: EvmChain, deliveries: Address) -> None:
-    """Raise ChainError unless an AVS's own tables on a destination chain are true, and safe from a takeover.
+async def _has_own_tables(chain: EvmChain, config: ChainConfig | OtherChainConfig) -> bool:
+    if not isinstance(config, OtherChainConfig):
+        return await chain.has_own_tables()
+    deliveries = Address.parse(config.deliveries)
+    verifier = await chain.view_or_none(load_contract("RemoteDeliveries"), deliveries, "verifier")
+    return verifier is not None and await chain.has_code(verifier) and await chain.is_own_verifier(verifier)
+
+
+async def _require_safe_tables(connect: ConnectChains, chain_id: int) -> None:
+    """Raise ChainError unless an AVS's own tables on a chain are true, and safe from a takeover.
 
     A guarded feed accepts the latest table even if it precedes the resume, so only a reset discards a false one.
     """
-    verifier = await chain.view_or_none(load_contract("RemoteDeliveries"), deliveries, "verifier")
-    if verifier is None or not await chain.has_code(verifier) or not await chain.is_own_verifier(verifier):
-        return
     source, destinations = await connect()
     verifiers = [own.address for own in await open_own_verifiers(source)]
     for key, address in (await list_audited_sets(source, verifiers)).items():
-        if error := _find_objection(await audit_set(source, destinations, address, key), key, chain.chain_id):
+        if error := _find_objection(await audit_set(source, destinations, address, key), key, chain_id):
             raise error
 
 
 def _find_objection(audit: SetAudit, key: OperatorSetId, chain_id: int) -> ChainError | None:
-    chain = audit.chains[chain_id]
-    if (table := chain.comparison.false_table) is not None:
+    destination = audit.chains.get(chain_id)
+    if destination is not None and (table := destination.comparison.false_table) is not None:
         detail = f"The guard stays stopped, because block {table.block} stored a false table of operator set {key}."
         error = ChainError(Reason.TABLE_FALSE, detail)
         error.advice = "Reset the chain with `hourglass avs apply` first."
         return error
-    if (takeover := chain.takeover) is not None:
+    if (takeover := (destination or audit).takeover) is not None:
         reason = Reason.TABLE_FALSE if takeover.is_by_forgers else Reason.TABLE_OVERDUE
         error = ChainError(reason, f"The guard stays stopped. {describe_takeover(takeover, key)}")
         error.advice = FORGERS_ADVICE if takeover.is_by_forgers else LEAVERS_ADVICE
         return error
-    # A false handover on another chain would be valid on this one.
+    # The signers of a false handover on another chain could sign on this one.
     if not all(other.comparison.is_complete for other in audit.chains.values()):
         return ChainError(
             Reason.ENDPOINT_LAGS,

@@ -14,9 +14,10 @@ from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.comparison import COMPARED_AGE_S, Comparison, compare_tables
 from hourglass.chain.tables.own import BN254_VERIFIER, ECDSA_VERIFIER
 from hourglass.chain.tables.refreshing import OwnVerifier
+from hourglass.chain.tables.roster import Roster
 from hourglass.chain.tables.stored import HandoverTerms, StoredTable, VerifierAtBlock, has_expired
 from hourglass.common.timestamps import format_timestamp
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, CurveType, OperatorSetId
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
 
 HEADER_BYTES = 32
 ROW_BYTES = 36
@@ -28,8 +29,8 @@ FORGERS_ADVICE = (
     "and resets the chains with `hourglass avs apply`."
 )
 LEAVERS_ADVICE = (
-    "After an honest exit, a handover ends this within half an hour. If those operators were ejected, keep the chain "
-    "stopped until `hourglass avs apply` has reset it."
+    "After an honest exit, the next table ends this within half an hour. If those operators were ejected, keep the "
+    "chain stopped until `hourglass avs apply` has refreshed or reset it."
 )
 
 
@@ -46,15 +47,31 @@ class ChainAudit:
 
 
 @dataclass(frozen=True, slots=True)
+class Forgers:
+    """The signers of an operator set's false handovers, on all chains."""
+
+    rows: frozenset[Address] = frozenset()
+    operators: frozenset[Address] = frozenset()
+    """The accounts that the rows belong to, whether or not they are still members."""
+    are_proven: bool = True
+    """False if an endpoint lacks a handover's log, so that all operators of its table count."""
+
+
+@dataclass(frozen=True, slots=True)
 class SetAudit:
     """An operator set on the stake chain and on its destination chains."""
 
     tables: Sequence[StoredTable]
     """The stake chain's unexpired tables, oldest first."""
-    operators: Mapping[Address, Address]
-    """The current members, by the ID that their rows have."""
+    forgers: Forgers
     rule: TakeoverRule
     chains: Mapping[int, ChainAudit]
+    """The destination chains, by their IDs."""
+
+    @property
+    def takeover(self) -> Takeover | None:
+        """The weakness of the stake chain, which has only true tables."""
+        return self.rule.find_takeover(self.tables[-1].timestamp if self.tables else 0, min_stake=0)
 
 
 def decode_weights(table: StoredTable) -> TableWeights:
@@ -66,11 +83,12 @@ def decode_weights(table: StoredTable) -> TableWeights:
 
 
 def describe_takeover(takeover: Takeover, key: OperatorSetId) -> str:
-    """Return a sentence on who can give a chain a false table."""
-    who = "The signers of a false handover" if takeover.is_by_forgers else "Operators that have left"
+    """Return a sentence on who could forge results on a chain."""
+    if takeover.is_by_forgers:
+        return f"Signers of a false handover can still sign for operator set {key.number} on this chain."
     return (
-        f"{who} can give this chain a false table of operator set {key.number}, through the table of "
-        f"{format_timestamp(takeover.timestamp)}."
+        f"Operators that have left hold over a third of operator set {key.number} in the table of "
+        f"{format_timestamp(takeover.timestamp)}, which this chain has or can get."
     )
 
 
@@ -96,20 +114,23 @@ async def audit_set(
     original = await VerifierAtBlock.at_head(source, verifier)
     comparisons = [await compare_tables(original, copy, key) for copy in copies]
     tables = await original.read_tables_after(key, max(0, original.block.timestamp - OWN_TABLE_LIFETIME_S))
-    operators: dict[Address, Address] = {}
-    forgeries: dict[int, frozenset[Address]] = {}
+    members = frozenset[Address]()
+    forgers = Forgers()
     if await original.read_latest_timestamp(key):
-        operators, is_ecdsa = await _read_members(OwnVerifier.at(source, verifier), key)
-        for chain, copy, comparison in zip(destinations, copies, comparisons, strict=True):
-            for table in await _list_forged_from(original, copy, key) if comparison.false_table else ():
-                signers = await _read_signers(chain, copy, key, table, is_ecdsa=is_ecdsa)
-                forgeries[table.timestamp] = signers.union(forgeries.get(table.timestamp, ()))
-    rule = TakeoverRule([decode_weights(table) for table in tables], frozenset(operators), forgeries)
+        roster = await Roster.open(OwnVerifier.at(source, verifier), key)
+        members = await roster.read_member_rows()
+        forged = [
+            (chain, copy)
+            for chain, copy, comparison in zip(destinations, copies, comparisons, strict=True)
+            if comparison.false_table is not None
+        ]
+        forgers = await _find_forgers(original, forged, roster)
+    rule = TakeoverRule([decode_weights(table) for table in tables], members, forgers.rows)
     chains = {
         int(chain.chain_id): await _audit_chain(copy, key, comparison, rule)
         for chain, copy, comparison in zip(destinations, copies, comparisons, strict=True)
     }
-    return SetAudit(tables, operators, rule, chains)
+    return SetAudit(tables, forgers, rule, chains)
 
 
 async def _audit_chain(
@@ -121,22 +142,23 @@ async def _audit_chain(
     terms = await verifier.read_terms(key)
     takeover = None
     if comparison.false_table is None and not has_expired(timestamp, now):
-        takeover = rule.find_takeover(timestamp, terms.threshold, terms.min_stake)
+        takeover = rule.find_takeover(timestamp, terms.min_stake)
     return ChainAudit(now, comparison, await verifier.require_table(key, timestamp), terms, takeover)
 
 
-async def _read_members(verifier: OwnVerifier, key: OperatorSetId) -> tuple[dict[Address, Address], bool]:
-    """Return the members by row ID, and True for ECDSA keys. The latest table may not show an ejection yet."""
-    chain = verifier.chain
-    manager = await verifier.read_one("allocationManager")
-    (members,) = await chain.view(load_contract("LocalAllocationManager"), manager, "getMembers", key)
-    read_keys = partial(
-        chain.view, load_contract("LocalKeyRegistrar"), await verifier.read_one("keyRegistrar")
-    )
-    (curve,) = await read_keys("getOperatorSetCurveType", key)
-    if curve != CurveType.ECDSA:
-        return {member: member for member in members}, False
-    return {(await read_keys("getECDSAAddress", key, member))[0]: member for member in members}, True
+async def _find_forgers(
+    source: VerifierAtBlock, forged: Sequence[tuple[EvmChain, VerifierAtBlock]], roster: Roster
+) -> Forgers:
+    """Return the signers of the false handovers on these destination chains."""
+    rows = set[Address]()
+    are_proven = True
+    for chain, destination in forged:
+        for table in await _list_forged_from(source, destination, roster.key):
+            signers = await _read_signers(chain, destination, roster.key, table, is_ecdsa=roster.is_ecdsa)
+            are_proven &= signers is not None
+            rows.update(decode_weights(table).weights if signers is None else signers)
+    operators = frozenset([await roster.read_operator(row) for row in rows])
+    return Forgers(frozenset(rows), operators, are_proven)
 
 
 async def _list_forged_from(
@@ -157,8 +179,8 @@ async def _list_forged_from(
 
 async def _read_signers(
     chain: EvmChain, destination: VerifierAtBlock, key: OperatorSetId, table: StoredTable, *, is_ecdsa: bool
-) -> frozenset[Address]:
-    """Return the rows that signed the handover from a table, or all rows if the endpoint lacks the handover's log."""
+) -> frozenset[Address] | None:
+    """Return the rows that signed the handover from a table, or None if the endpoint lacks the handover's log."""
     contract = load_contract(ECDSA_VERIFIER if is_ecdsa else BN254_VERIFIER)
     rows = list(decode_weights(table).weights)
     topics = contract.event_topic("TableHandedOver"), key.key
@@ -175,4 +197,4 @@ async def _read_signers(
             request = "calculateCertificateDigest", table.timestamp, signed.message_hash
             (digest,) = await chain.view(contract, destination.address, *request)
             return frozenset(filter(None, recover_signers(digest, signed.signatures)))
-    return frozenset(rows)
+    return None

@@ -29,7 +29,7 @@ from support.guides.avs_own_tables import (
 from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs.planning.resets import GRACE_S
-from hourglass.avs.steps import mistakes
+from hourglass.avs.steps import make_plan, mistakes
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S, REFRESH_INTERVAL_S
 from hourglass.chain.tables.handing_over import estimate_handover_wei
@@ -306,11 +306,56 @@ async def test_a_false_table_is_reset_only_once_its_signers_are_ejected(tables: 
     assert [launch.address(name) in str(plan["waiting"]) for name in MEMBERS] == [True, True, False]
     assert "guardian stop" in str(plan["notes"])
 
-    await tables.leave(*MEMBERS[:2])
+    launch.edit(operators=[launch.address(name) for name in ("operator-3", "operator-4")])
+    await launch.apply("owner")
+    await tables.pass_time(DELAY_S)
+    await launch.apply("owner")
     await assert_waits_without_changes(tables, "table")
-    table = await tables.refresh(12)
+    await tables.pass_time(12)
+    await launch.apply("owner")
+    await tables.finalize()
+    table = await tables.latest(0)
     assert await apply(tables) == ["schedule"]
     await tables.pass_time(DELAY_S)
     assert (await apply(tables), await tables.destination_has(table)) == (["execute"], True)
     assert await apply(tables) == ["send"]
     assert "guardian stop" not in str((await assert_waits_without_changes(tables))["notes"])
+
+
+async def test_a_late_handover_is_reset_before_the_chains_own_limit_stops_work(tables: Tables) -> None:
+    launch = tables.launch
+    (chain,) = launch.settings()["chains"]
+    launch.edit(chains=[chain | {"max_table_age_s": 5 * DAY_S}])
+    with editing(launch.file.with_suffix(".lock")) as lock:
+        del lock["chains"][chain["chain_id"]]["contracts"]["deliveries"]
+    await launch.apply("owner")
+    await tables.refresh(REFRESH_INTERVAL_S - DELAY_S)
+    await tables.pass_time(3 * 3_600)
+    assert "its table expires soon" in str(changes(await launch.plan()))
+
+
+async def test_a_chain_that_is_left_out_for_one_run_keeps_its_contracts(tables: Tables) -> None:
+    launch = tables.launch
+    before = read_invitation(launch)["chains"][0]["contracts"]
+    launch.edit(guardian=launch.address("payer"))
+    await launch.settle()
+    chains = launch.settings()["chains"]
+    launch.edit(chains=[])
+    assert "No command audits or stops" in str((await launch.apply("owner"))["notes"])
+    launch.edit(chains=chains)
+    await launch.apply("owner")
+    assert read_invitation(launch)["chains"][0]["contracts"] == before
+
+
+async def test_the_scheduled_reset_of_a_set_that_the_file_has_dropped_is_named(tables: Tables) -> None:
+    launch = tables.launch
+    await tables.set_threshold(9_000)
+    await launch.apply("owner")
+    settings = launch.settings()
+    launch.edit(
+        operator_sets=[settings["operator_sets"][0] | {"id": 2}],
+        chains=[settings["chains"][0] | {"operator_set": 2}],
+    )
+    async with launch.open() as deployment:
+        notes = (await make_plan(deployment)).notes
+    assert any("would discard the tables of operator set 1" in note.text for note in notes)

@@ -11,6 +11,7 @@ from support.guides.avs_destination import (
     MEMBERS,
     SECOND_DESTINATION,
     Tables,
+    TablesOnThreeChains,
     add_second_destination,
     launch_seeded,
 )
@@ -22,6 +23,7 @@ from typer.testing import CliRunner
 from hourglass.avs.steps import make_plan
 from hourglass.avs.steps.own_tables import plan_upkeep
 from hourglass.cli.app import app
+from hourglass.operations.admin.table_audit import decode_weights
 from hourglass.reasons import Reason
 
 pytestmark = pytest.mark.processes
@@ -52,6 +54,12 @@ async def apply(launch: Launch, *chains: int) -> list[list[str]]:
     return [[row["change"].split()[0] for row in sent if row["chain"] == chain] for chain in chains]
 
 
+def unlist(launch: Launch, *names: str) -> None:
+    """Remove operators from the AVS file."""
+    removed = set(map(launch.address, names))
+    launch.edit(operators=[address for address in launch.settings()["operators"] if address not in removed])
+
+
 async def list_problems(launch: Launch) -> list[tuple[str, str, str]]:
     rows = await check_avs(launch, "handovers")
     reasons = Reason.TABLE_FALSE.code, Reason.TABLE_OVERDUE.code
@@ -74,6 +82,7 @@ async def test_a_chain_that_the_forgers_have_spared_is_reset_too_and_stays_stopp
 
         await tables.join("operator-4")
         await tables.leave(*MEMBERS[:2])
+        unlist(launch, *MEMBERS[:2])
         table = await tables.refresh(12)
         assert await apply(launch, *BOTH) == [["schedule"]] * 2
         await tables.pass_time(DELAY_S)
@@ -160,3 +169,77 @@ async def test_a_false_table_of_a_set_that_the_file_has_dropped_is_still_reporte
         upkeep = await plan_upkeep(deployment)
     assert any("false table of operator set 1" in note.text for note in notes)
     assert DESTINATION not in [change.chain_id for change in upkeep]
+
+
+async def test_the_stake_chain_stays_stopped_until_its_table_lacks_the_forgers(tables: Tables) -> None:
+    launch = tables.launch
+    source = launch.source.chain_id
+    await tables.forge(MEMBERS[:2])
+    await guardian(launch, "stop")
+    assert await guardian(launch, "resume") == ["scheduled"] * 2
+    await tables.pass_time(DELAY_S)
+    assert await guardian(launch, "resume") == ["failed"] * 2
+    await tables.leave(*MEMBERS[:2])
+    assert await guardian(launch, "resume", source) == ["failed"]
+    await tables.refresh(12)
+    assert await guardian(launch, "resume", source) == ["running"]
+
+
+class OnSecondDestination(TablesOnThreeChains):
+    def verifier(self, chain: int):
+        return super().verifier(2 if chain == 1 else chain)
+
+
+@pytest.mark.parametrize("have_left", [False, True])
+async def test_a_chain_stays_stopped_while_the_forgers_can_sign_its_reports_but_no_handover(
+    tables: Tables, have_left: bool
+) -> None:
+    async with add_second_destination(tables) as tables:
+        launch = tables.launch
+        await OnSecondDestination(launch, "ecdsa").forge(MEMBERS)
+        await guardian(launch, "stop")
+        await guardian(launch, "resume", DESTINATION)
+        await tables.join("operator-4")
+        await tables.allocate("operator-4", 10**18)
+        await tables.hand_over((await tables.refresh(12)).snapshot)
+        await tables.pass_time(DELAY_S)
+        if have_left:
+            await tables.leave(*MEMBERS)
+            await tables.refresh(12)
+        weights = decode_weights(await tables.latest(1))
+        share = weights.weight_of([launch.account(name).address for name in MEMBERS]) / weights.total
+        assert 0.51 < share < 0.66
+        assert await guardian(launch, "resume", DESTINATION) == ["failed"]
+
+
+@pytest.mark.parametrize("curve", ["ecdsa", "bn254"])
+async def test_no_reset_erases_the_forgery_while_the_file_lets_its_signers_rejoin(
+    launches: SavedLaunches, tmp_path: Path, curve: str
+) -> None:
+    async with launches.restore(tmp_path, launch_seeded, curve=curve) as launch:
+        tables = Tables(launch, curve)
+        await tables.forge(MEMBERS[:2])
+        await tables.join("operator-4")
+        await tables.leave(*MEMBERS[:2])
+        await tables.refresh(12)
+        plan = await launch.plan()
+        assert changes(plan) == []
+        assert [launch.address(name) in str(plan["waiting"]) for name in MEMBERS] == [True, True, False]
+        unlist(launch, *MEMBERS[:2])
+        assert await apply(launch, launch.source.chain_id, DESTINATION) == [["schedule"]] * 2
+
+
+async def test_check_asks_for_no_top_up_that_forgers_can_waste(tables: Tables) -> None:
+    await tables.forge(MEMBERS)
+    await tables.verifier(1).anvil.fund(tables.verifier(1).address, 0)
+    assert "Unless a chain has a false table" in str(await check_avs(tables.launch, "handovers"))
+
+
+async def test_an_ejection_is_cancelled_when_the_operator_is_listed_again(tables: Tables) -> None:
+    launch = tables.launch
+    source = launch.source.chain_id
+    operators = launch.settings()["operators"]
+    unlist(launch, MEMBERS[0])
+    assert await apply(launch, source) == [["schedule", "schedule"]]
+    launch.edit(operators=operators)
+    assert await apply(launch, source) == [["cancel"]]
