@@ -440,7 +440,7 @@ class PendingDeliveries:
         key = delivery.arguments.execution_id, delivery.arguments.phase_index
         if key not in self.deliveries:
             entries = *self.deliveries.items(), (key, delivery)
-            self.deliveries = dict(sorted(entries, key=lambda entry: entry[1].completed))
+            self.deliveries = OrderedDict(sorted(entries, key=lambda entry: entry[1].completed))
         self.deliveries[key].delivered = None
         self.deliveries[key].progress.reset(now)
 

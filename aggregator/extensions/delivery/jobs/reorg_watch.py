@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.workflow.identifiers import BlockNumber
 
 FIRST_CHECK_S = 120.0
 SAFE_AFTER_S = 3_600.0
@@ -31,6 +32,10 @@ class ReorgWatch:
         """Begin to watch a delivery."""
         self._watched[delivery] = _Times(now, now + FIRST_CHECK_S)
 
+    def list_all(self) -> list[PendingDelivery]:
+        """Return every watched delivery."""
+        return list(self._watched)
+
     def list_due(self, now: float) -> list[PendingDelivery]:
         """Return the deliveries to check now. Each stays due until its check has an answer."""
         return [delivery for delivery, times in self._watched.items() if times.next_check <= now]
@@ -43,8 +48,14 @@ class ReorgWatch:
         if age_s >= SAFE_AFTER_S:
             self.discard(delivery)
         else:
-            times.next_check = now + age_s
+            times.next_check = now + max(age_s, FIRST_CHECK_S)
 
-    def discard(self, delivery: PendingDelivery) -> None:
-        """Stop watching a delivery."""
-        self._watched.discard(delivery)
+    def rewind(self, first_removed: BlockNumber) -> None:
+        """Stop watching the results that a reorg of the source chain has removed."""
+        for delivery in self.list_all():
+            if delivery.completed >= first_removed:
+                self.discard(delivery)
+
+    def discard(self, delivery: PendingDelivery) -> bool:
+        """Stop watching a delivery. Return False if it was not watched."""
+        return self._watched.pop(delivery, None) is not None

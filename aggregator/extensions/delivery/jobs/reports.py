@@ -227,16 +227,34 @@ class ReportWork(DeliveryWork):
             await asyncio.sleep(REORG_POLL_S)
             # The checks stay due, and the chain's other work reports a failed endpoint.
             with suppress(ChainError):
-                for delivery in self._reorg_watch.list_due(self.now):
-                    await self._check_for_reorg(delivery)
+                if await self._find_lost(self._reorg_watch.list_due(self.now)):
+                    await self._reopen_lost()
 
-    async def _check_for_reorg(self, delivery: PendingDelivery) -> None:
-        if await self.deliveries.remote.is_delivered(*delivery.workflow_phase, delivery.arguments.number):
-            self._reorg_watch.record_present(delivery, self.now)
-            return
-        self._reorg_watch.discard(delivery)
-        self.pending.reopen(delivery, self.now)
+    async def _find_lost(self, deliveries: Iterable[PendingDelivery]) -> list[PendingDelivery]:
+        lost = []
+        for delivery in deliveries:
+            if await self.deliveries.remote.is_delivered(*delivery.workflow_phase, delivery.arguments.number):
+                self._reorg_watch.record_present(delivery, self.now)
+            else:
+                lost.append(delivery)
+        return lost
+
+    async def _reopen_lost(self) -> None:
+        """Reopen all lost deliveries together, so that they are sent again in their order."""
+        for delivery in await self._find_lost(self._reorg_watch.list_all()):
+            if self._reorg_watch.discard(delivery):
+                self.pending.reopen(delivery, self.now)
         self.wakeup.set()
+
+    async def reset_from_block(self, first: BlockNumber) -> None:
+        """Discard all state. The job then checks every past result again."""
+        self._reorg_watch = ReorgWatch()
+        await super().reset_from_block(first)
+
+    def rewind(self, first_removed: BlockNumber) -> None:
+        """Undo the events of blocks that a reorg of the source chain removed."""
+        self._reorg_watch.rewind(first_removed)
+        super().rewind(first_removed)
 
     async def _follow_finality(self) -> None:
         """Poll the source chain's finalized block. Polling pauses while no result is waiting for finality."""

@@ -425,6 +425,35 @@ def test_a_late_reorg_of_the_destination_causes_a_redelivery(age_s: int) -> None
     assert (there.delivered, there.sent) == ([1], 2)
 
 
+def test_deliveries_that_one_reorg_removed_are_sent_again_in_order() -> None:
+    async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        home.complete(1)
+        await asyncio.sleep(700)
+        home.complete(2)
+        await asyncio.sleep(100)
+        assert there.delivered == [1, 2]
+        there.delivered.clear()
+        await asyncio.sleep(600)
+
+    assert play(story).delivered == [1, 2]
+
+
+def test_a_result_that_both_chains_lost_is_not_sent_again() -> None:
+    async def story(home: Home, there: Elsewhere, work: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        await asyncio.sleep(10)
+        home.complete(1)
+        await asyncio.sleep(100)
+        (delivery,) = work.pending.deliveries.values()
+        work.rewind(delivery.completed)
+        there.delivered.clear()
+        await asyncio.sleep(600)
+        assert not work.pending.deliveries
+
+    assert play(story).sent == 1
+
+
 def test_the_checks_for_a_reorg_end_after_an_hour() -> None:
     async def story(home: Home, _: Elsewhere, work: ReportWork) -> None:
         home.name(ELSEWHERE)
