@@ -4,13 +4,13 @@ A reset waits in the timelock with a fixed table. It helps only if that table is
 and if the chain can then catch up with the stake chain by handovers.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
 
 from hourglass.avs.config import DestinationChain, OperatorSetConfig
 from hourglass.avs.deployment import MANAGER, OWN_VERIFIERS, TIMELOCK, AvsDeployment, AvsSite
-from hourglass.avs.values import Curve, format_shares
+from hourglass.avs.values import format_shares
 from hourglass.certificate.table_rule import table_lifetime
 from hourglass.certificate.takeover_rule import Takeover, TakeoverRule
 from hourglass.chain.block_time import require_block
@@ -19,13 +19,13 @@ from hourglass.chain.tables.comparison import Comparison
 from hourglass.chain.tables.stored import HandoverTerms, StoredTable, has_expired
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.admin.table_audit import (
+    AvsAudit,
     Forgers,
-    SetAudit,
-    audit_set,
+    audit_avs,
     decode_weights,
     list_audited_sets,
 )
-from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId, format_addresses
+from hourglass.workflow.identifiers import Address, BasisPoints, format_addresses
 
 LOWEST_THRESHOLD = 6_666
 """Two thirds, rounded down so that two of three equal operators reach it. Mirrors `AvsVerifier.sol`."""
@@ -172,16 +172,13 @@ def build_handover_terms(
 
 
 async def read_destination_tables(
-    deployment: AvsDeployment, entry: OperatorSetConfig
+    deployment: AvsDeployment, entry: OperatorSetConfig, avs_audit: AvsAudit
 ) -> list[DestinationTables]:
     """Return an operator set's state on each destination chain. Raises ChainError."""
     finalized_block = await deployment.source.chain.finalized_block_number()
-    audit = await _audit(
-        deployment, deployment.source.verifier(entry.curve), deployment.operator_set_id(entry)
-    )
-    stake = StakeTables(
-        audit.tables, finalized_block, audit.rule, await _name_forgers_to_remove(deployment, audit.forgers)
-    )
+    audit = avs_audit.sets[deployment.operator_set_id(entry)]
+    forgers_to_remove = await _name_forgers_to_remove(deployment, avs_audit.forgers)
+    stake = StakeTables(audit.tables, finalized_block, audit.rule, forgers_to_remove)
     states = []
     for chain in deployment.config.chains:
         site = deployment.sites[chain.chain_id]
@@ -236,18 +233,10 @@ async def _name_forgers_to_remove(deployment: AvsDeployment, forgers: Forgers) -
     return f"{finding} Eject them first: remove them from `operators`, and apply the file."
 
 
-async def audit_sets(
-    deployment: AvsDeployment, curves: Iterable[Curve] = OWN_VERIFIERS, *, only_dropped: bool = False
-) -> dict[OperatorSetId, SetAudit]:
-    """Audit the sets that `guardian resume` audits, or only those that the file lacks. Raises ChainError."""
+async def audit_deployment(deployment: AvsDeployment) -> AvsAudit:
+    """Audit the file's sets, and all others that `guardian resume` audits. Raises ChainError."""
     source = deployment.source
-    skipped = set(map(deployment.operator_set_id, deployment.config.operator_sets)) if only_dropped else set()
-    sets = await list_audited_sets(source.chain, map(source.verifier, curves))
-    return {
-        key: await _audit(deployment, verifier, key) for key, verifier in sets.items() if key not in skipped
-    }
-
-
-async def _audit(deployment: AvsDeployment, verifier: Address, key: OperatorSetId) -> SetAudit:
-    destinations = [site.chain for site in deployment.destinations]
-    return await audit_set(deployment.source.chain, destinations, verifier, key)
+    verifiers = await list_audited_sets(source.chain, map(source.verifier, OWN_VERIFIERS))
+    for entry in deployment.config.operator_sets:
+        verifiers[deployment.operator_set_id(entry)] = source.verifier(entry.curve)
+    return await audit_avs(source.chain, [site.chain for site in deployment.destinations], verifiers)

@@ -150,7 +150,8 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
         yield Note(site.chain_id, "The AVS keeps its own registrar, so `operators` has no effect.")
         return
     manager, registrar = _manager(deployment), Target(site, REGISTRAR, site.addresses["registrar"])
-    if await registrar.read("isOpen", default=True) != config.open_registration:
+    is_open = await registrar.read("isOpen", default=True)
+    if is_open != config.open_registration:
         description = (
             "open registration to all" if config.open_registration else "require admission to register"
         )
@@ -167,7 +168,8 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
         yield registrar.change(
             f"stop admitting the operators {format_addresses(removed)}", "setAdmitted", removed, False
         )
-    if await manager.read("getAVSRegistrar", avs) != registrar.address:
+    is_connected = await manager.read("getAVSRegistrar", avs) == registrar.address
+    if not is_connected:
         yield manager.change(
             f"use the registrar {registrar.address}", "setAVSRegistrar", avs, registrar.address
         )
@@ -175,10 +177,11 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
         if not (numbers := [number for number in members if operator in members[number]]):
             continue
         if operator in seen or operator in removed:
+            is_admitted = is_open or not is_connected or operator in removed
             # An operator voids an ejection by leaving that set first, so nothing else may share its operation.
             for number in numbers:
                 ejection = _build_ejection(deployment, operator, number)
-                yield replace(ejection, is_separate=True, follows_shared=True)
+                yield replace(ejection, is_separate=True, follows_shared=is_admitted)
         else:
             yield Note(
                 site.chain_id,

@@ -6,7 +6,7 @@ Upkeep recurs and anyone may send it, so a plan lists it apart from the changes,
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import KEYS, OWN_VERIFIERS, AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
-from hourglass.avs.planning.resets import audit_sets
+from hourglass.avs.planning.resets import audit_deployment
 from hourglass.avs.planning.set_sizes import SetSize, read_set_size
 from hourglass.avs.values import CURVE_TYPES, Curve
 from hourglass.chain.calls import CallContract
@@ -79,7 +79,7 @@ async def _plan_top_up(deployment: AvsDeployment, site: AvsSite, curve: Curve) -
     if await _read_owner(deployment, curve) != site.timelock:
         return None
     # Forgers could waste the balance on handovers of their own.
-    if site is not deployment.source and await _is_open_to_forgers(deployment, site, curve):
+    if site is not deployment.source and await _is_open_to_forgers(deployment, site):
         return None
     wei = target_wei - balance_wei
     description = (
@@ -88,9 +88,9 @@ async def _plan_top_up(deployment: AvsDeployment, site: AvsSite, curve: Curve) -
     return Change(site.chain_id, description, CallContract(verifier, b"", wei), None)
 
 
-async def _is_open_to_forgers(deployment: AvsDeployment, site: AvsSite, curve: Curve) -> bool:
+async def _is_open_to_forgers(deployment: AvsDeployment, site: AvsSite) -> bool:
     """Return True if the chain may have a false table, or known forgers can give it one."""
-    chains = [audit.chains[site.chain_id] for audit in (await audit_sets(deployment, [curve])).values()]
+    chains = [audit.chains[site.chain_id] for audit in (await audit_deployment(deployment)).sets.values()]
     return any(
         chain.comparison != Comparison() or (chain.takeover and chain.takeover.is_by_forgers)
         for chain in chains

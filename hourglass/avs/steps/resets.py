@@ -15,7 +15,7 @@ from hourglass.avs.planning.resets import (
     SIGNING_S,
     Cause,
     DestinationTables,
-    audit_sets,
+    audit_deployment,
     read_destination_tables,
 )
 from hourglass.avs.steps.ownership import proposers
@@ -52,14 +52,16 @@ async def reset_destinations(deployment: AvsDeployment) -> Findings:
     if not (config.has_own_tables and config.chains):
         return
     scheduled = {site.chain_id: await _list_scheduled(site) for site in deployment.destinations}
+    audit = await audit_deployment(deployment)
     for entry in config.operator_sets:
         key = deployment.operator_set_id(entry)
-        for state in await read_destination_tables(deployment, entry):
+        for state in await read_destination_tables(deployment, entry, audit):
             resets = [reset for reset in scheduled[state.site.chain_id] if reset.operator_set == key]
             for finding in (*_describe_state(state, key), *_plan_reset(state, key, resets)):
                 yield finding
-    for key, audit in (await audit_sets(deployment, only_dropped=True)).items():
-        for chain_id, chain in audit.chains.items():
+    listed = set(map(deployment.operator_set_id, config.operator_sets))
+    for key in (key for key in audit.sets if key not in listed):
+        for chain_id, chain in audit.sets[key].chains.items():
             if chain.comparison.false_table or chain.takeover:
                 kind = "a false" if chain.comparison.false_table else "an unsafe"
                 yield Note(
@@ -67,7 +69,6 @@ async def reset_destinations(deployment: AvsDeployment) -> Findings:
                     f"This chain has {kind} table of operator set {key.number}, so `hourglass guardian resume` "
                     "refuses it. `apply` resets that set only if you add it to `operator_sets` again.",
                 )
-    listed = set(map(deployment.operator_set_id, config.operator_sets))
     for chain_id, resets in scheduled.items():
         for reset in resets:
             if reset.operator_set not in listed:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from hourglass.avs.config import DestinationChain
 from hourglass.avs.deployment import AvsDeployment
-from hourglass.avs.planning.resets import audit_sets
+from hourglass.avs.planning.resets import audit_deployment
 from hourglass.avs.values import format_shares
 from hourglass.certificate.takeover_rule import Takeover
 from hourglass.chain.tables.stored import HandoverTerms
@@ -46,7 +46,7 @@ async def check_takeovers(deployment: AvsDeployment) -> AsyncIterator[CheckResul
     if not (config.has_own_tables and config.chains):
         return
     listed = set(map(deployment.operator_set_id, config.operator_sets))
-    for key, audit in (await audit_sets(deployment)).items():
+    for key, audit in (await audit_deployment(deployment)).sets.items():
         for chain_id, chain in audit.chains.items():
             if chain.comparison.false_table is not None and key not in listed:
                 about = f"operator set {key.number}, chain {chain_id}"

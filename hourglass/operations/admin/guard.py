@@ -21,7 +21,7 @@ from hourglass.operations.admin.table_audit import (
     FORGERS_ADVICE,
     LEAVERS_ADVICE,
     SetAudit,
-    audit_set,
+    audit_avs,
     describe_takeover,
     list_audited_sets,
 )
@@ -119,8 +119,9 @@ async def _require_safe_tables(connect: ConnectChains, chain_id: int) -> None:
     """
     source, destinations = await connect()
     verifiers = [own.address for own in await open_own_verifiers(source)]
-    for key, address in (await list_audited_sets(source, verifiers)).items():
-        if error := _find_objection(await audit_set(source, destinations, address, key), key, chain_id):
+    audit = await audit_avs(source, destinations, await list_audited_sets(source, verifiers))
+    for key, set_audit in audit.sets.items():
+        if error := _find_objection(set_audit, key, chain_id):
             raise error
 
 

@@ -1,8 +1,9 @@
-"""Reads an operator set on all chains for `TakeoverRule`, so that every command judges the same facts."""
+"""Reads an AVS's operator sets on all chains for `TakeoverRule`, so that every command judges the same facts."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
 
 from hourglass.certificate.certificates import Certificate, EcdsaCertificate
 from hourglass.certificate.ecdsa import recover_signers
@@ -48,12 +49,10 @@ class ChainAudit:
 
 @dataclass(frozen=True, slots=True)
 class Forgers:
-    """The signers of an operator set's false handovers, on all chains."""
+    """The signers of false handovers, in all sets and on all chains."""
 
-    rows: frozenset[Address] = frozenset()
-    operators: frozenset[Address] = frozenset()
-    """The accounts that the rows belong to, whether or not they are still members."""
-    are_proven: bool = True
+    operators: frozenset[Address]
+    are_proven: bool
     """False if an endpoint lacks a handover's log, so that all operators of its table count."""
 
 
@@ -63,7 +62,6 @@ class SetAudit:
 
     tables: Sequence[StoredTable]
     """The stake chain's unexpired tables, oldest first."""
-    forgers: Forgers
     rule: TakeoverRule
     chains: Mapping[int, ChainAudit]
     """The destination chains, by their IDs."""
@@ -72,6 +70,30 @@ class SetAudit:
     def takeover(self) -> Takeover | None:
         """The weakness of the stake chain, which has only true tables."""
         return self.rule.find_takeover(self.tables[-1].timestamp if self.tables else 0, min_stake=0)
+
+
+@dataclass(frozen=True, slots=True)
+class AvsAudit:
+    """All operator sets of an AVS."""
+
+    forgers: Forgers
+    sets: Mapping[OperatorSetId, SetAudit]
+
+
+class _Copy(NamedTuple):
+    """A set's tables on one destination chain."""
+
+    chain: EvmChain
+    verifier: VerifierAtBlock
+    comparison: Comparison
+
+
+class _SetReading(NamedTuple):
+    key: OperatorSetId
+    original: VerifierAtBlock
+    copies: Sequence[_Copy]
+    roster: Roster | None
+    """None if the set has had no table."""
 
 
 def decode_weights(table: StoredTable) -> TableWeights:
@@ -105,32 +127,52 @@ async def list_audited_sets(source: EvmChain, verifiers: Iterable[Address]) -> d
     }
 
 
-async def audit_set(
+async def audit_avs(
+    source: EvmChain, destinations: Sequence[EvmChain], verifiers: Mapping[OperatorSetId, Address]
+) -> AvsAudit:
+    """Compare the sets' tables on every destination chain, and find who can forge further ones. Raises ChainError.
+
+    An operator that has forged in one set is a forger in all of them, so no set can be judged alone.
+    """
+    readings = {
+        key: await _read_set(source, destinations, verifier, key) for key, verifier in verifiers.items()
+    }
+    forgers = await _find_forgers(readings.values())
+    return AvsAudit(forgers, {key: await _judge_set(reading, forgers) for key, reading in readings.items()})
+
+
+async def _read_set(
     source: EvmChain, destinations: Sequence[EvmChain], verifier: Address, key: OperatorSetId
-) -> SetAudit:
-    """Compare a set's tables on every destination chain, and find who can forge further ones. Raises ChainError."""
-    copies = [await VerifierAtBlock.at_head(chain, verifier) for chain in destinations]
+) -> _SetReading:
+    at_heads = [await VerifierAtBlock.at_head(chain, verifier) for chain in destinations]
     # The stake chain is read last, so that it shows every true table that a destination has.
     original = await VerifierAtBlock.at_head(source, verifier)
-    comparisons = [await compare_tables(original, copy, key) for copy in copies]
+    copies = [
+        _Copy(chain, copy, await compare_tables(original, copy, key))
+        for chain, copy in zip(destinations, at_heads, strict=True)
+    ]
+    has_table = await original.read_latest_timestamp(key)
+    roster = await Roster.open(OwnVerifier.at(source, verifier), key) if has_table else None
+    return _SetReading(key, original, copies, roster)
+
+
+async def _judge_set(reading: _SetReading, forgers: Forgers) -> SetAudit:
+    key, original, copies, roster = reading
     tables = await original.read_tables_after(key, max(0, original.block.timestamp - OWN_TABLE_LIFETIME_S))
-    members = frozenset[Address]()
-    forgers = Forgers()
-    if await original.read_latest_timestamp(key):
-        roster = await Roster.open(OwnVerifier.at(source, verifier), key)
-        members = await roster.read_member_rows()
-        forged = [
-            (chain, copy)
-            for chain, copy, comparison in zip(destinations, copies, comparisons, strict=True)
-            if comparison.false_table is not None
-        ]
-        forgers = await _find_forgers(original, forged, roster)
-    rule = TakeoverRule([decode_weights(table) for table in tables], members, forgers.rows)
+    weights = [decode_weights(table) for table in tables]
+    members = frozenset[Address]() if roster is None else await roster.read_member_rows()
+    forgers_rows = frozenset[Address]()
+    if roster is not None and forgers.operators:
+        rows = members.union(*(table.weights for table in weights))
+        forgers_rows = frozenset(
+            [row for row in rows if await roster.read_operator(row) in forgers.operators]
+        )
+    rule = TakeoverRule(weights, members, forgers_rows)
     chains = {
-        int(chain.chain_id): await _audit_chain(copy, key, comparison, rule)
-        for chain, copy, comparison in zip(destinations, copies, comparisons, strict=True)
+        int(copy.chain.chain_id): await _audit_chain(copy.verifier, key, copy.comparison, rule)
+        for copy in copies
     }
-    return SetAudit(tables, forgers, rule, chains)
+    return SetAudit(tables, rule, chains)
 
 
 async def _audit_chain(
@@ -146,19 +188,19 @@ async def _audit_chain(
     return ChainAudit(now, comparison, await verifier.require_table(key, timestamp), terms, takeover)
 
 
-async def _find_forgers(
-    source: VerifierAtBlock, forged: Sequence[tuple[EvmChain, VerifierAtBlock]], roster: Roster
-) -> Forgers:
-    """Return the signers of the false handovers on these destination chains."""
-    rows = set[Address]()
+async def _find_forgers(readings: Iterable[_SetReading]) -> Forgers:
+    operators = set[Address]()
     are_proven = True
-    for chain, destination in forged:
-        for table in await _list_forged_from(source, destination, roster.key):
-            signers = await _read_signers(chain, destination, roster.key, table, is_ecdsa=roster.is_ecdsa)
-            are_proven &= signers is not None
-            rows.update(decode_weights(table).weights if signers is None else signers)
-    operators = frozenset([await roster.read_operator(row) for row in rows])
-    return Forgers(frozenset(rows), operators, are_proven)
+    for key, original, copies, roster in readings:
+        for chain, destination, comparison in copies:
+            if roster is None or comparison.false_table is None:
+                continue
+            for table in await _list_forged_from(original, destination, key):
+                signers = await _read_signers(chain, destination, key, table, is_ecdsa=roster.is_ecdsa)
+                are_proven &= signers is not None
+                rows = decode_weights(table).weights if signers is None else signers
+                operators.update([await roster.read_operator(row) for row in rows])
+    return Forgers(frozenset(operators), are_proven)
 
 
 async def _list_forged_from(

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from support.chain.transactions import transact
 from support.guides.avs_destination import (
     DELAY_S,
     MEMBERS,
@@ -15,7 +16,7 @@ from support.guides.avs_destination import (
     add_second_destination,
     launch_seeded,
 )
-from support.guides.avs_launch import Launch, changes
+from support.guides.avs_launch import Launch, changes, join
 from support.guides.avs_own_tables import check_avs
 from support.guides.saved_launches import SavedLaunches
 from typer.testing import CliRunner
@@ -243,3 +244,40 @@ async def test_an_ejection_is_cancelled_when_the_operator_is_listed_again(tables
     assert await apply(launch, source) == [["schedule", "schedule"]]
     launch.edit(operators=operators)
     assert await apply(launch, source) == [["cancel"]]
+
+
+async def test_a_forger_of_one_set_counts_in_every_set(tables: Tables) -> None:
+    launch = tables.launch
+    source = launch.source.chain_id
+    (first,) = launch.settings()["operator_sets"]
+    launch.edit(operator_sets=[first, first | {"id": 2, "curve": "bn254"}])
+    await launch.apply("owner")
+    await tables.pass_time(DELAY_S)
+    await launch.apply("owner")
+    for name in MEMBERS[:2]:
+        await join(launch, name, tables.key.avs, number=2)
+    await tables.pass_time(12)
+    await launch.apply("owner")
+    await tables.forge(MEMBERS[:2])
+    await guardian(launch, "stop")
+    assert await guardian(launch, "resume", source) == ["scheduled"]
+    await tables.pass_time(DELAY_S)
+    await tables.leave(*MEMBERS[:2])
+    await tables.refresh(12)
+    assert await guardian(launch, "resume", source) == ["failed"]
+
+
+async def test_an_ejection_that_is_ready_waits_for_no_unrelated_change(tables: Tables) -> None:
+    launch = tables.launch
+    unlist(launch, MEMBERS[0])
+    await launch.apply("owner")
+    await tables.pass_time(DELAY_S)
+    (batch,) = (await launch.command("avs", "apply", str(launch.file), "-y"))["batches"]
+    (call,) = json.loads(await asyncio.to_thread(Path(batch["file"]).read_text))["transactions"]
+    await launch.source.request("anvil_impersonateAccount", launch.address("owner"))
+    await transact(
+        launch.source.rpc, {"from": launch.address("owner"), "to": call["to"], "data": call["data"]}
+    )
+    launch.edit(operators=[*launch.settings()["operators"], "0x" + "12" * 20])
+    await launch.apply("owner")
+    assert [change.split()[0] for change in changes(await launch.plan())] == ["admit"]
