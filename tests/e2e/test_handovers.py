@@ -33,7 +33,7 @@ from hourglass.operations.admin.table_audit import decode_weights
 from hourglass.operations.project.rehearsed import OWNER_SLOT
 from hourglass.workflow.identifiers import WORD_BYTES
 
-pytestmark = [pytest.mark.network, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(900)]
 
 DESTINATION = 31_338
 
