@@ -157,8 +157,9 @@ class Author:
             account.balance, self.split.balance.deposit, recent, lock, base_fee, self._timed_starts_per_day
         )
         is_short = account.balance < lock or account.budget_left(today) < start_gas * (base_fee + 3 * GWEI)
-        # The whole budget must also cover the locks of all running executions.
-        is_short |= bool(account.running) and account.running + lock > account.budget
+        # The whole budget must also cover the locks of all running executions. A running stream needs no second start.
+        if account.running and not self._definition.has_only_streams:
+            is_short |= account.running + lock > account.budget
         if self.world.neighbour and self.world.neighbour.noisy_day == today:
             is_short = account.balance < lock
             yield oracle.NEIGHBOUR_NOISY
