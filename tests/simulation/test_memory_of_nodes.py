@@ -4,12 +4,13 @@ import gc
 from functools import cache
 from math import inf
 from pathlib import Path
+from types import CodeType
 
 import pytest
 
 from hourglass.bls.signatures import default_backend
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.devtools.bench.memory import Nodes, measure, measure_stream
+from hourglass.devtools.bench.memory import EXCLUDED_TYPES, Nodes, measure, measure_stream
 
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 TICKS_TO_FILL_CACHES = 4_200
@@ -42,6 +43,8 @@ def small_caches(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(BoundedCache, "__init__", lambda self, limit: create(self, SMALLER.get(limit, limit)))
     monkeypatch.setattr("aggregator.attempt.timings.MAX_RESPONSES_PER_SESSION", 128)
+    # A tick that happens to be in progress makes further code reachable, which is as large as the allowed growth.
+    monkeypatch.setattr("hourglass.devtools.bench.memory.EXCLUDED_TYPES", (*EXCLUDED_TYPES, CodeType))
     monkeypatch.setattr(Nodes, "memory_usage_mib", measure_without_cached_results)
 
 
