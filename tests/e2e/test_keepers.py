@@ -150,6 +150,8 @@ def check_that_a_reverting_call_is_reported_and_recovers(project: Project) -> No
 
 def check_the_backlog_and_the_events(project: Project) -> None:
     project.until("Lending", "liquidated", BORROWERS - PRICE)
+    # While anvil mines a block, one read can show that block and the next read its parent.
+    project.until("Lending", "liquidationBlocks", 3)
     assert project.read("Lending", "liquidationBlocks") == 3
     shown = project.show("consumer", project.at["Liquidator"])
     for text in (

@@ -100,7 +100,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
     terminal.save_files(WRITE)
     terminal.save_files(TEST)
     assert "0 errors" in terminal.run(validate)
-    assert "4 passed" in terminal.run(test)
+    assert "3 passed" in terminal.run(test)
     with terminal.running(f"{serve.strip()} --operators 1 --index {wheels}") as network:
         rpc_url = wait_for_output(network, r"^ +chain +(http\S+)")[1]
         wait_for_output(network, "creator +0x")
@@ -108,7 +108,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
         assert round(price_in(terminal.run(publish)), -4) == 500_000
         assert re.search(r"rates v1 \(current\)\s+✓ [\d.]+ % of operator set 1", terminal.run(status))
         upgraded = terminal.run(upgrade)
-        assert "4 passed" in upgraded
+        assert "3 passed" in upgraded
         assert round(price_in(upgraded), -4) == 550_000
         wait_for_output(network, r"workflow\.py has changed\. rates runs a published release")
         rolled_back = terminal.run(roll_back)

@@ -149,7 +149,8 @@ def test_honest_quorums_finish_every_workload_under_the_adversary(monkeypatch: p
     )
     result = simulate(plan, seed)
     assert result.violations == ()
-    assert {play.kind for play in result.counts.mutations} == MESSAGE_CODECS.keys()
+    # Only an AVS's own tables are handed over. `test_handovers.py` requires mutations of that request.
+    assert {play.kind for play in result.counts.mutations} == MESSAGE_CODECS.keys() - {"handover_request"}
     assert result.counts.checked_signatures.keys() >= {
         *("observation", "attestation", "speculative attestation"),
         *("tick observation", "tick attestation", "task", "report"),

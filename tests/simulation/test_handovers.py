@@ -41,6 +41,7 @@ def test_handovers_survive_every_attack_and_fault():
         assert result.violations == ()
         assert result.counts.checked_signatures["handover"]
         assert result.counts.delivered_cross_chain
+        assert "handover_request" in {play.kind for play in result.counts.mutations}
         attacks += result.counts.handover_attacks
         outcomes += result.counts.handovers
     assert set(attacks) == {attack.name for attack in (*Request, *Submission)} | {"WITHHOLD", "FALSIFY"}

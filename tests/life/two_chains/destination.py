@@ -5,6 +5,8 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from support.chain.transactions import enqueue
+
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.chain.contracts.create2 import FACTORY
@@ -197,7 +199,7 @@ class Destination:
         self._target = addresses["Payouts"]
         data = keccak(b"setResponder(address)")[:4] + addresses["Forwarder"].rjust(32, b"\0")
         call = {"from": str(admin.address), "to": str(self._target), "data": "0x" + data.hex()}
-        await self.chain.request("eth_sendTransaction", call)
+        await enqueue(self.chain, call)
 
     def _read_block(self, number):
         time = number * BLOCK_S

@@ -3,6 +3,8 @@
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
 
+from support.chain.transactions import enqueue
+
 from hourglass.avs.deployment import MACHINE
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.own import BN254_VERIFIER
@@ -108,7 +110,7 @@ async def empty_the_verifier(world, random):
         "withdraw", destination.read_balance(destination.verifier), admin
     )
     call = {"from": str(admin), "to": str(destination.verifier), "data": "0x" + data.hex()}
-    await destination.chain.request("eth_sendTransaction", call)
+    await enqueue(destination.chain, call)
     yield
     await judge.tables.wait_for_handovers()
     handed_over_at = now()

@@ -18,6 +18,7 @@ SENDS = {
     "create_script_payer",
     "Applier",
     "TransactionSender.from_config",
+    "open_destination_chains",
 }
 FINDS_WORKFLOW = {
     "context.workflow",
