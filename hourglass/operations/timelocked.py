@@ -1,6 +1,6 @@
 """Makes calls on behalf of a contract's owner, which is either the command's account or a timelock."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -50,18 +50,27 @@ async def choose_owner(payer: Payer, holders: Iterable[Address]) -> Address | No
     return None
 
 
-async def send_as_owner(payer: Payer, owner: Address, calls: Sequence[CallContract]) -> OwnerStep:
+async def send_as_owner(
+    payer: Payer,
+    owner: Address,
+    calls: Sequence[CallContract],
+    precondition: Callable[[], Awaitable[None]] | None = None,
+) -> OwnerStep:
     """Take the next step towards making calls from `owner`. Works with a key and with `--safe`.
 
     If `owner` is the payer, the calls are sent. If it is a timelock, the first run schedules the calls as one
     operation, and a run after the delay executes it. Pass the same calls each time, and only while their effect is
     missing: after the execution, another run schedules them again.
 
+    `precondition` runs just before the calls would take effect, and prevents that by raising an error.
+
     Raises:
         ConfigError: `owner` is neither the payer nor a timelock in which the payer may propose.
         ChainError: An RPC request or a transaction failed.
     """
     if owner == payer.address or not calls:
+        if precondition is not None:
+            await precondition()
         receipts = [await payer.send(call) for call in calls]
         return OwnerStep("done", receipts[-1] if receipts else None)
     chain, timelock = payer.chain, await Timelock.find(payer.chain, owner)
@@ -88,5 +97,7 @@ async def send_as_owner(payer: Payer, owner: Address, calls: Sequence[CallContra
         return OwnerStep(
             "scheduled" if receipt else "waiting", receipt, owner, operation.id, operation.ready_at
         )
+    if precondition is not None:
+        await precondition()
     receipt = await payer.send(due.execute, "Executing the operation")
     return OwnerStep("done", receipt, owner, operation.id, operation.ready_at)

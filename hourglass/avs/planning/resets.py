@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from hourglass.avs.config import DestinationChain, OperatorSetConfig
-from hourglass.avs.deployment import MANAGER, OWN_VERIFIERS, TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.deployment import MANAGER, OWN_VERIFIERS, REGISTRAR, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.values import format_shares
 from hourglass.certificate.table_rule import table_lifetime
 from hourglass.certificate.takeover_rule import Takeover, TakeoverRule
@@ -20,7 +20,6 @@ from hourglass.chain.tables.stored import HandoverTerms, StoredTable, has_expire
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.admin.table_audit import (
     AvsAudit,
-    Forgers,
     audit_avs,
     decode_weights,
     list_audited_sets,
@@ -138,6 +137,9 @@ class DestinationTables:
 
     def find_obstacle(self, table: StoredTable | None, executed_at: int) -> str | None:
         """Return a sentence on why a reset at that time must not install this finalized table, or None if it may."""
+        # The reset would discard the tables that show who has forged.
+        if self.stake.forgers_to_remove is not None:
+            return self.stake.forgers_to_remove
         if table is None:
             return "The stake chain has no valid, finalized table."
         name = f"The table of {format_timestamp(table.timestamp)}"
@@ -145,9 +147,6 @@ class DestinationTables:
             return f"{name} has {format_shares(table.total_weight)}, and needs {format_shares(self.terms.min_stake)}."
         if has_expired(table.timestamp, executed_at + CATCH_UP_S):
             return f"{name} would expire before the timelock could install it, so a refresh must come first."
-        # The reset would discard the tables that show who has forged.
-        if self.stake.forgers_to_remove is not None:
-            return self.stake.forgers_to_remove
         if self.stake.rule.find_takeover(table.timestamp, self.terms.min_stake) is not None:
             return f"{name}, or a later one, would let operators that have left forge results."
         # Later tables need no such test, because aggregators skip one whose operators do not sign.
@@ -177,7 +176,7 @@ async def read_destination_tables(
     """Return an operator set's state on each destination chain. Raises ChainError."""
     finalized_block = await deployment.source.chain.finalized_block_number()
     audit = avs_audit.sets[deployment.operator_set_id(entry)]
-    forgers_to_remove = await _name_forgers_to_remove(deployment, avs_audit.forgers)
+    forgers_to_remove = await _name_forgers_to_remove(deployment, avs_audit)
     stake = StakeTables(audit.tables, finalized_block, audit.rule, forgers_to_remove)
     states = []
     for chain in deployment.config.chains:
@@ -206,24 +205,32 @@ async def read_destination_tables(
     return states
 
 
-async def _name_forgers_to_remove(deployment: AvsDeployment, forgers: Forgers) -> str | None:
-    """Return advice on the forgers that are members of any of the file's sets, or that the file lets rejoin."""
-    if not forgers.operators:
+async def _name_forgers_to_remove(deployment: AvsDeployment, audit: AvsAudit) -> str | None:
+    """Return advice on the forgers that are members of any set, or may join one."""
+    if not (forgers := audit.forgers.operators):
         return None
     config = deployment.config
     site = deployment.stake
-    present = set(map(Address.parse, config.operators))
-    for entry in config.operator_sets:
-        key = deployment.operator_set_id(entry)
-        present.update(await site.read(MANAGER, site.eigenlayer("allocation_manager"), "getMembers", key))
-    if not (remaining := sorted(forgers.operators & present)):
-        return None
-    finding = f"{format_addresses(remaining)} signed a false handover, and could sign another."
-    if not forgers.are_proven:
-        finding = (
-            f"Some of {format_addresses(remaining)} signed a false handover, whose log this endpoint lacks. Use "
-            "another endpoint to learn which."
+    manager = site.eigenlayer("allocation_manager")
+    members = {
+        key: forgers.intersection(await site.read(MANAGER, manager, "getMembers", key)) for key in audit.sets
+    }
+    remaining = set(forgers.intersection(map(Address.parse, config.operators))).union(*members.values())
+    if registrar := site.addresses.get("registrar"):
+        remaining.update(
+            [forger for forger in forgers if await site.read(REGISTRAR, registrar, "isAdmitted", forger)]
         )
+    if not remaining:
+        return None
+    names = format_addresses(sorted(remaining))
+    if not audit.forgers.are_proven:
+        return (
+            f"Some of {names} signed a false handover, whose log this endpoint lacks. Use another endpoint."
+        )
+    finding = f"{names} signed a false handover, and could sign another."
+    listed = set(map(deployment.operator_set_id, config.operator_sets))
+    for key in (key for key in members if members[key] and key not in listed):
+        finding += f" They are members of operator set {key.number} too, so add it to `operator_sets` again."
     if "registrar" not in site.addresses:
         return f"{finding} Eject them from every set first, and bar them in the AVS's own registrar."
     if config.open_registration:

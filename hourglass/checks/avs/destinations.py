@@ -41,12 +41,15 @@ async def check_handovers(
 
 
 async def check_takeovers(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
-    """Report each destination that `guardian resume` would refuse, unless `check_handovers` reports its false table."""
+    """Report each chain that `guardian resume` would refuse, unless `check_handovers` reports its false table."""
     config = deployment.config
     if not (config.has_own_tables and config.chains):
         return
     listed = set(map(deployment.operator_set_id, config.operator_sets))
     for key, audit in (await audit_deployment(deployment)).sets.items():
+        # Forgers are known only while a false table fails a check of its own.
+        if audit.takeover is not None and not audit.takeover.is_by_forgers:
+            yield _grade_takeover(audit.takeover, key, deployment.source.chain_id)
         for chain_id, chain in audit.chains.items():
             if chain.comparison.false_table is not None and key not in listed:
                 about = f"operator set {key.number}, chain {chain_id}"

@@ -4,10 +4,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, OtherChainConfig
-from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.refreshing import open_own_verifiers
@@ -91,17 +89,13 @@ async def resume_guard(
     guard = await require_guard(payer.chain, config)
     if not await guard.read_one("stopped"):
         return None
+
+    async def require_safe_chain() -> None:
+        if await _has_own_tables(payer.chain, config):
+            await _require_safe_tables(connect, payer.chain.chain_id)
+
     owner = await guard.read_one("owner")
-    calls = [guard.build_call("resume")]
-    if await _would_take_effect(payer.chain, owner, calls) and await _has_own_tables(payer.chain, config):
-        await _require_safe_tables(connect, payer.chain.chain_id)
-    return await send_as_owner(payer, owner, calls)
-
-
-async def _would_take_effect(chain: EvmChain, owner: Address, calls: list[CallContract]) -> bool:
-    if (timelock := await Timelock.find(chain, owner)) is None:
-        return True
-    return (await timelock.next_calls(calls)).execute is not None or not await timelock.delay_s()
+    return await send_as_owner(payer, owner, [guard.build_call("resume")], require_safe_chain)
 
 
 async def _has_own_tables(chain: EvmChain, config: ChainConfig | OtherChainConfig) -> bool:

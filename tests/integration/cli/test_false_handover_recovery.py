@@ -25,6 +25,7 @@ from hourglass.avs.steps import make_plan
 from hourglass.avs.steps.own_tables import plan_upkeep
 from hourglass.cli.app import app
 from hourglass.operations.admin.table_audit import decode_weights
+from hourglass.operations.timelocked import send_as_owner
 from hourglass.reasons import Reason
 
 pytestmark = pytest.mark.processes
@@ -84,7 +85,11 @@ async def test_a_chain_that_the_forgers_have_spared_is_reset_too_and_stays_stopp
         await tables.join("operator-4")
         await tables.leave(*MEMBERS[:2])
         unlist(launch, *MEMBERS[:2])
-        table = await tables.refresh(12)
+        await apply(launch)
+        await tables.pass_time(DELAY_S)
+        await apply(launch)
+        await tables.finalize()
+        table = await tables.latest(0)
         assert await apply(launch, *BOTH) == [["schedule"]] * 2
         await tables.pass_time(DELAY_S)
         assert await apply(launch, *BOTH) == [["execute"]] * 2
@@ -214,7 +219,7 @@ async def test_a_chain_stays_stopped_while_the_forgers_can_sign_its_reports_but_
 
 
 @pytest.mark.parametrize("curve", ["ecdsa", "bn254"])
-async def test_no_reset_erases_the_forgery_while_the_file_lets_its_signers_rejoin(
+async def test_no_reset_erases_the_forgery_while_its_signers_can_rejoin(
     launches: SavedLaunches, tmp_path: Path, curve: str
 ) -> None:
     async with launches.restore(tmp_path, launch_seeded, curve=curve) as launch:
@@ -227,7 +232,11 @@ async def test_no_reset_erases_the_forgery_while_the_file_lets_its_signers_rejoi
         assert changes(plan) == []
         assert [launch.address(name) in str(plan["waiting"]) for name in MEMBERS] == [True, True, False]
         unlist(launch, *MEMBERS[:2])
-        assert await apply(launch, launch.source.chain_id, DESTINATION) == [["schedule"]] * 2
+        assert await apply(launch, launch.source.chain_id, DESTINATION) == [["schedule"], []]
+        await tables.pass_time(DELAY_S)
+        await apply(launch)
+        await apply(launch)
+        assert "because the chain has a false table" in str(changes(await launch.plan()))
 
 
 async def test_check_asks_for_no_top_up_that_forgers_can_waste(tables: Tables) -> None:
@@ -246,7 +255,7 @@ async def test_an_ejection_is_cancelled_when_the_operator_is_listed_again(tables
     assert await apply(launch, source) == [["cancel"]]
 
 
-async def test_a_forger_of_one_set_counts_in_every_set(tables: Tables) -> None:
+async def test_a_forger_of_one_set_counts_in_every_set_even_a_dropped_one(tables: Tables) -> None:
     launch = tables.launch
     source = launch.source.chain_id
     (first,) = launch.settings()["operator_sets"]
@@ -265,6 +274,31 @@ async def test_a_forger_of_one_set_counts_in_every_set(tables: Tables) -> None:
     await tables.leave(*MEMBERS[:2])
     await tables.refresh(12)
     assert await guardian(launch, "resume", source) == ["failed"]
+    launch.edit(operator_sets=[first])
+    assert "members of operator set 2 too" in str((await launch.plan())["waiting"])
+
+
+async def test_a_resume_that_becomes_due_during_the_command_is_audited(
+    tables: Tables, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    launch = tables.launch
+    await tables.forge(MEMBERS)
+    await guardian(launch, "stop", DESTINATION)
+    assert await guardian(launch, "resume", DESTINATION) == ["scheduled"]
+    loop = asyncio.get_running_loop()
+
+    async def send_after_the_delay(*arguments):
+        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(tables.pass_time(DELAY_S), loop))
+        return await send_as_owner(*arguments)
+
+    monkeypatch.setattr("hourglass.operations.admin.guard.send_as_owner", send_after_the_delay)
+    assert await guardian(launch, "resume", DESTINATION) == ["failed"]
+
+
+async def test_check_warns_of_a_stake_chain_that_resume_would_refuse(tables: Tables) -> None:
+    await tables.leave(*MEMBERS[:2])
+    about = f"operator set 1, chain {tables.launch.source.chain_id}"
+    assert ("warns", Reason.TABLE_OVERDUE.code, about) in await list_problems(tables.launch)
 
 
 async def test_an_ejection_that_is_ready_waits_for_no_unrelated_change(tables: Tables) -> None:
