@@ -167,4 +167,5 @@ def test_a_fix_meets_the_same_share_and_the_next_issue_the_next_share(tmp_path, 
     (tmp_path / ".ci").mkdir()
     (tmp_path / rotation.FILE).write_text("4\n")
     assert [commit() for _ in range(4)] == [4, 4, 4, 5], "a forgotten share advances in the end"
+    assert rotation.advance(tmp_path) == rotation.due_share(tmp_path) == commit() == 6
     assert rotation.advance(tmp_path) == rotation.due_share(tmp_path) == commit() == 1

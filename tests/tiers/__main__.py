@@ -1,6 +1,6 @@
 """`python -m tiers COMMAND`, in the repository's root:
 
-due | 1..5 | all   after `make test`, run the gate and the due share, that share or every share
+due | 1..6 | all   after `make test`, run the gate and the due share, that share or every share
 retry              after a failed `make test`, run its failed live tests once more
 plan               rewrite the plan from the latest runs
 next               make the next share due

@@ -1,5 +1,6 @@
 """CI's plan: which tests run when, and what they may cost."""
 
+import sys
 from pathlib import Path
 
 import pytest
@@ -152,3 +153,8 @@ def test_no_end_to_end_or_container_test_is_left_to_the_soak_suite() -> None:
         "test_update.py",
         "test_uv_project_guide.py",
     }
+
+
+def test_collecting_the_tests_leaves_no_project_on_the_import_path() -> None:
+    """Another project's `import workflow` would find it. Load a project in a test, or inside `isolated()`."""
+    assert [folder for folder in sys.path if Path(folder, "workflow.py").exists()] == []

@@ -12,6 +12,7 @@ from typing import Any, Literal
 
 import pytest
 from support.cases.performer_work import phase, task, word
+from support.process_state import isolated
 from support.servers.go_performer import GO_MODULE, ROOT, build_go_performer, require_go
 from support.waiting import TIMEOUT_S
 
@@ -31,7 +32,8 @@ from hourglass.workflow.streams.series import Series, TickValue, encode_series
 
 pytestmark = pytest.mark.processes
 
-DEFINITION = load_workflow(f"{ROOT}/examples/existing_project/workflow.py:oracle").compile()
+with isolated():
+    DEFINITION = load_workflow(f"{ROOT}/examples/existing_project/workflow.py:oracle").compile()
 
 
 def oracle_phase(index: int, result: bytes | None = None, **changes: Any) -> PerformerCall:
