@@ -18,7 +18,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.fees.covers import VaultCovers
-from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_9
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.chain.tables.refreshing import OwnVerifier, open_own_verifiers
 from hourglass.chain.tasks.mailbox import open_mailbox
@@ -126,7 +126,8 @@ def _share_reads(chain: EvmChain, guard: Address | None, config: ChainConfig) ->
     """Let the jobs share the watcher's head, and the views that they poll and that change only with an event."""
     chain.head_notifier.followed, follow, machine = chain.followed, chain.followed.follow, chain.state_machine
     follow("WorkflowStateMachine", machine, *MACHINE_VIEWS)
-    follow("GasDeposits", GAS_DEPOSITS, "accountOf", "targetOf", "shareOf", "reserveOf", also=machine)
+    for deposits in dict.fromkeys((GAS_DEPOSITS, GAS_DEPOSITS_0_9)):
+        follow("GasDeposits", deposits, "accountOf", "targetOf", "shareOf", "reserveOf", also=machine)
     if guard is not None:
         follow("Guard", guard, "resumedAt")
     if config.deliveries is not None:

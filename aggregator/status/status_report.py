@@ -55,7 +55,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE
+from hourglass.chain.fees.gas_deposits import DEPOSITS_0_9_FEATURE, DEPOSITS_FEATURE
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
@@ -71,7 +71,15 @@ from hourglass.workflow.streams.series import BACKOFF_FEATURE, CALLS_FEATURE
 from hourglass.workflow.streams.tick_depth import DEPTH_FEATURE
 from hourglass.workflow.streams.update_rule_markers import RULES_FEATURE
 
-FEATURES = UNTIL_FEATURE, DEPTH_FEATURE, RULES_FEATURE, CALLS_FEATURE, BACKOFF_FEATURE, DEPOSITS_FEATURE
+FEATURES = (
+    UNTIL_FEATURE,
+    DEPTH_FEATURE,
+    RULES_FEATURE,
+    CALLS_FEATURE,
+    BACKOFF_FEATURE,
+    DEPOSITS_0_9_FEATURE,
+    DEPOSITS_FEATURE,
+)
 MAX_OPERATORS = 4_096
 """Maximum operators reported individually, since each adds a Prometheus time series."""
 

@@ -5,11 +5,18 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE
+from hourglass.chain.fees.gas_deposits import (
+    DEPOSITS_0_9_FEATURE,
+    DEPOSITS_FEATURE,
+    GAS_DEPOSITS,
+    GAS_DEPOSITS_0_8,
+    GAS_DEPOSITS_0_9,
+)
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.streams.alarms import DEFAULT_MAX_BACKOFF_S, UNTIL_FEATURE
 from hourglass.workflow.streams.series import (
@@ -47,18 +54,31 @@ async def check_aggregators(network: NetworkConfig, definition: WorkflowDefiniti
 async def check_new_deposit(network: NetworkConfig) -> list[str]:
     """Raise ConfigError if an aggregator lacks this release's `GasDeposits`. Return a warning if any was not asked."""
     danger = (
-        "Aggregators of release 0.8.0 or earlier would ignore a gas deposit that this release opens or moves"
+        "Aggregators of release 0.9.0 or earlier would ignore a gas deposit that this release opens or moves"
     )
     return [finding.text for finding in await _check(network, [_Need(DEPOSITS_FEATURE, danger, True)])]
 
 
-async def needs_earlier_deposits(network: NetworkConfig) -> bool:
-    """Return True if the oldest aggregator that answers is of release 0.8.0, and so needs its `GasDeposits`."""
+async def all_serve_new_deposit(network: NetworkConfig) -> bool:
+    """Return True if the network file has aggregators, and each of them reports this release's `GasDeposits`."""
+    statuses = await _fetch_statuses(network)
+    return bool(statuses) and all(DEPOSITS_FEATURE in _features_of(status or {}) for status in statuses)
+
+
+async def find_served_deposits(network: NetworkConfig) -> Address:
+    """Return the latest `GasDeposits` that every aggregator that answers knows.
+
+    If one of them is older than release 0.8.0, return this release's, which `check_new_deposit` rejects.
+    """
     known = [_features_of(status) for status in await _fetch_statuses(network) if status is not None]
     # Calls came with 0.8.0.
-    return all(CALLS_FEATURE in features for features in known) and any(
-        DEPOSITS_FEATURE not in features for features in known
+    builds = (
+        (DEPOSITS_FEATURE, GAS_DEPOSITS),
+        (DEPOSITS_0_9_FEATURE, GAS_DEPOSITS_0_9),
+        (CALLS_FEATURE, GAS_DEPOSITS_0_8),
     )
+    served = (address for feature, address in builds if all(feature in features for features in known))
+    return next(served, GAS_DEPOSITS)
 
 
 async def _fetch_statuses(network: NetworkConfig) -> list[dict[str, Any] | None]:

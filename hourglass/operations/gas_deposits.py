@@ -9,6 +9,7 @@ from hourglass.chain.fees.gas_deposits import (
     CONTRACT,
     GAS_DEPOSITS,
     GAS_DEPOSITS_0_8,
+    GAS_DEPOSITS_0_9,
     MAX_RELAYERS,
     GasDeposits,
     Relayers,
@@ -16,7 +17,7 @@ from hourglass.chain.fees.gas_deposits import (
 )
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.port import Chain
-from hourglass.operations.aggregator_features import check_new_deposit, needs_earlier_deposits
+from hourglass.operations.aggregator_features import check_new_deposit, find_served_deposits
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
@@ -31,11 +32,15 @@ This covers a call with thirty such operators, and stays below the 2^24 gas that
 EARLIER_MAX_GAS = 5_000_000
 """The default of release 0.8.0, which added the gas limit of a forwarder's calls."""
 DEFAULT_FEED_INTERVAL_S = 60
-OPENED_BUILDS = {GAS_DEPOSITS: Build(CONTRACT, None), GAS_DEPOSITS_0_8: Build(CONTRACT, "4362441f")}
+OPENED_BUILDS = {
+    GAS_DEPOSITS: Build(CONTRACT, None),
+    GAS_DEPOSITS_0_9: Build(CONTRACT, "e86bcb3c"),
+    GAS_DEPOSITS_0_8: Build(CONTRACT, "4362441f"),
+}
 """The contracts in which a first deposit can be opened."""
 EARLIER_DEPOSIT_WARNING = (
-    "An aggregator still runs release 0.8.0, so the gas deposit is opened in that release's contract, which has no "
-    "reserve for a keeper's calls. Run `hourglass gas move` once all aggregators have been upgraded."
+    "An aggregator still runs an earlier release, so the gas deposit is opened in that release's contract. Run "
+    "`hourglass gas move` once all aggregators have been upgraded."
 )
 
 
@@ -45,9 +50,9 @@ async def choose_deposits(network: NetworkConfig, chain: Chain, sponsor: Address
     Raises ChainError or ConfigError.
     """
     deposits = await GasDeposits.of_sponsor(chain, sponsor)
-    if (await deposits.account(sponsor)).has_terms or not await needs_earlier_deposits(network):
+    if (await deposits.account(sponsor)).has_terms:
         return deposits
-    return replace(deposits, address=GAS_DEPOSITS_0_8)
+    return replace(deposits, address=await find_served_deposits(network))
 
 
 async def find_own_deposits(chain: Chain, sponsor: Address) -> GasDeposits:
@@ -56,9 +61,12 @@ async def find_own_deposits(chain: Chain, sponsor: Address) -> GasDeposits:
     Use it only to show a deposit, because anyone can pay for a sponsor.
     """
     deposits = await GasDeposits.of_sponsor(chain, sponsor)
-    account, earlier = await deposits.account(sponsor), replace(deposits, address=GAS_DEPOSITS_0_8)
-    is_unused = not (account.has_terms or account.balance)
-    return earlier if is_unused and (await earlier.account(sponsor)).balance else deposits
+    if (await deposits.account(sponsor)).has_terms:
+        return deposits
+    for address in OPENED_BUILDS:
+        if (await (opened := replace(deposits, address=address)).account(sponsor)).balance:
+            return opened
+    return deposits
 
 
 async def check_served(network: NetworkConfig, deposits: GasDeposits, sponsor: Address) -> list[str]:
@@ -102,7 +110,7 @@ async def add_aggregators(deposits: GasDeposits, source: EvmChain, relayers: Rel
     On the source chain, a deposit asks the state machine, unless it asks that of another network. Elsewhere it needs a
     copy. No other account is removed, because a former aggregator looks the same as a keeper of the sponsor's own.
     """
-    can_ask = deposits.is_current and deposits.chain.chain_id == source.chain_id
+    can_ask = deposits.is_shareable and deposits.chain.chain_id == source.chain_id
     if can_ask and relayers.machine == source.state_machine:
         return relayers
     aggregators = await source.aggregators()

@@ -90,7 +90,7 @@ async def choose_action_reserves(
     half of the daily limit, as these are now. No reserve shrinks.
     """
     chain = deposits.chain
-    if not deposits.is_current or len(targets) < 2:
+    if not deposits.is_shareable or len(targets) < 2:
         return {}
     forwarders = {
         feed: await deposits.reserve(sponsor, feed) for feed in targets if await is_forwarder(chain, feed)

@@ -96,13 +96,15 @@ async def cover_target(
     if gas and deposits.has_reserves and await can_have_reserve(payer.chain, address):
         keys = await read_pushed_keys(await connect_source(), payer.chain, address)
         chosen = choose_reserve(current, reserve_wei, keys, unreserved)
-    elif gas and reserve_wei is not None and deposits.is_current and await is_forwarder(payer.chain, address):
+    elif (
+        gas and reserve_wei is not None and deposits.is_shareable and await is_forwarder(payer.chain, address)
+    ):
         chosen = choose_reserve(current, reserve_wei, ACTION_KEYS, unreserved)
     elif reserve_wei:
         raise invalid_config_error(
             f"{address} cannot have a reserve: expected a covered forwarder, or a covered feed with a trust policy and "
             "positive prices. Omit --reserve."
-            if deposits.is_current
+            if deposits.is_shareable
             else "An earlier release's contract holds this deposit, and has no such reserve: run `hourglass gas move`."
         )
     await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
@@ -138,7 +140,9 @@ async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
     """Move the payer's deposit and its terms from earlier releases' contracts. Raises ConfigError or ChainError."""
     in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
     await _check_if_new(payer, GasDeposits(payer.chain, in_use.block), payer.address)
+    unmoved_wei = {}
     if not in_use.is_current:
+        unmoved_wei[in_use.address] = await _advance_half(payer, in_use)
         await _copy_terms(payer, in_use, connect_source)
     for address in EARLIER_GAS_DEPOSITS:
         if (await GasDeposits(payer.chain, in_use.block, address).account(payer.address)).has_terms:
@@ -148,7 +152,21 @@ async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
         if balance := (await earlier.account(payer.address)).balance:
             # Relayers are still paid while a Safe's owners sign the batch, so an exact amount would revert.
             await send_to_deposits(payer, address, "withdraw", WHOLE_BALANCE, payer.address)
-            await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
+            wei = min(balance, unmoved_wei.get(address, balance))
+            await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=wei)
+
+
+async def _advance_half(payer: Payer, earlier: GasDeposits) -> int:
+    """Even out the two balances, and return the wei that stays in the earlier contract.
+
+    Both contracts can then pay while aggregators change from one to the other.
+    """
+    old_wei = (await earlier.account(payer.address)).balance
+    new_wei = (await GasDeposits(payer.chain, earlier.block).account(payer.address)).balance
+    if wei := max(0, old_wei - new_wei) // 2:
+        await send_to_deposits(payer, earlier.address, "withdraw", wei, payer.address)
+        await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=wei)
+    return old_wei - wei
 
 
 async def _check_if_new(payer: Payer, deposits: GasDeposits, sponsor: Address) -> None:
@@ -161,14 +179,15 @@ async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: Connec
     for address, target in targets.items():
         await send_to_deposits(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
     feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
-    for feed in feeds:
-        if not (reserve := await earlier.reserve(payer.address, feed)).is_set:
-            keys = await read_pushed_keys(await connect_source(), payer.chain, feed)
+    for address in targets:
+        reserve = await earlier.reserve(payer.address, address)
+        if not reserve.is_set and address in feeds:
+            keys = await read_pushed_keys(await connect_source(), payer.chain, address)
             reserve = choose_reserve(reserve, None, keys, account.balance - reserve.all_reserves, len(feeds))
         if reserve.is_set:
-            by_hand = await earlier.is_chosen(payer.address, feed, reserve)
-            await set_reserve(payer, GAS_DEPOSITS, feed, reserve, by_hand)
-    relayers, source = Relayers(account.relayers), await connect_source()
+            by_hand = await earlier.is_chosen(payer.address, address, reserve)
+            await set_reserve(payer, GAS_DEPOSITS, address, reserve, by_hand)
+    relayers, source = await earlier.relayers(payer.address), await connect_source()
     # A move must not change who is paid today.
     if source.chain_id == payer.chain.chain_id and set(await source.aggregators()) <= set(account.relayers):
         relayers = await add_aggregators(GasDeposits(payer.chain, earlier.block), payer.chain, relayers)

@@ -41,6 +41,7 @@ from hourglass.chain.contracts.upgrades import PARTS
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
@@ -144,7 +145,7 @@ async def _place_on_source(deployment: AvsDeployment) -> None:
     deliveries = site.place("deliveries", "GuardedDeliveries", str(machine), guard)
     site.place("schedules", "Schedules", str(machine))
     site.place("releases", "Releases")
-    site.place("gas_deposits", "GasDeposits", salt=SALT)
+    _place_gas_deposits(site)
     if config.chains:
         site.place("reports", "Reports", str(machine), deliveries)
     if config.fees:
@@ -236,6 +237,16 @@ async def _place_on_destination(deployment: AvsDeployment, entry: DestinationCha
         (operator_set.min_stake, entry.max_table_age_s),
         guard,
     )
+    _place_gas_deposits(site)
+
+
+def _place_gas_deposits(site: AvsSite) -> None:
+    """Place this release's build instead of a recorded earlier one. Nodes serve all builds, so nothing stops."""
+    if (
+        site.config.contracts.gas_deposits is None
+        and site.addresses.get("gas_deposits") in EARLIER_GAS_DEPOSITS
+    ):
+        del site.addresses["gas_deposits"]
     site.place("gas_deposits", "GasDeposits", salt=SALT)
 
 

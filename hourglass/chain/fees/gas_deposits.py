@@ -15,15 +15,22 @@ from hourglass.workflow.streams.feed_updates import KEY_PREFIX_BYTES
 CONTRACT = "GasDeposits"
 GAS_DEPOSITS = Address.parse("0xE3dd3915B68BbCDe43e7B6da975bf410cFf49e86")
 """The contract's CREATE2 address, which is the same on every chain."""
-DEPOSITS_FEATURE = "shared_gas_deposits"
-"""The entry in an aggregator's `features` that says that it knows this address."""
+DEPOSITS_FEATURE = "gas_deposits_5"
+"""The entry in an aggregator's `features` that says that it knows this address, which is that of the fifth build."""
+GAS_DEPOSITS_0_9 = Address.parse("0xE3dd3915B68BbCDe43e7B6da975bf410cFf49e86")
+"""The address of release 0.9.0's build."""
+DEPOSITS_0_9_FEATURE = "shared_gas_deposits"
 GAS_DEPOSITS_0_8 = Address.parse("0xB37abaae7C1A471A014AB4D0d384e92553149b4d")
 """The address of release 0.8.0's build, which holds a copy of the aggregators and has no reserves for actions."""
 GAS_DEPOSITS_0_7 = Address.parse("0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36")
 """The address of release 0.7.0's build, which has no reserves."""
 GAS_DEPOSITS_0_6 = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
 """The address of release 0.6.0's build, which has no relayers' shares and also reimburses padded calls."""
-EARLIER_GAS_DEPOSITS = GAS_DEPOSITS_0_8, GAS_DEPOSITS_0_7, GAS_DEPOSITS_0_6
+EARLIER_GAS_DEPOSITS = tuple(
+    address
+    for address in (GAS_DEPOSITS_0_9, GAS_DEPOSITS_0_8, GAS_DEPOSITS_0_7, GAS_DEPOSITS_0_6)
+    if address != GAS_DEPOSITS
+)
 MAX_RELAYERS = 16
 WHOLE_BALANCE = 2**256 - 1
 """The amount with which `withdraw` pays out the whole balance."""
@@ -95,13 +102,18 @@ class GasDeposits:
 
     @property
     def is_current(self) -> bool:
-        """True for this release's build, which alone has parts, reserves for actions and `Relayers.machine`."""
+        """True for this release's build."""
         return self.address == GAS_DEPOSITS
+
+    @property
+    def is_shareable(self) -> bool:
+        """True if the build has parts, reserves for actions and `Relayers.machine`, which came with release 0.9.0."""
+        return self.address in (GAS_DEPOSITS, GAS_DEPOSITS_0_9)
 
     @property
     def has_reserves(self) -> bool:
         """True if the build has reserves for feeds."""
-        return self.address in (GAS_DEPOSITS, GAS_DEPOSITS_0_8)
+        return self.is_shareable or self.address == GAS_DEPOSITS_0_8
 
     async def account(self, sponsor: Address) -> GasAccount:
         """Return a sponsor's deposit and terms."""
@@ -110,13 +122,13 @@ class GasDeposits:
 
     async def relayers(self, sponsor: Address) -> Relayers:
         """Return the relayers as the sponsor has set them. New terms must start from these."""
-        if self.is_current and (fields := await self._read("relayersOf", sponsor)):
+        if self.is_shareable and (fields := await self._read("relayersOf", sponsor)):
             return Relayers(tuple(fields[0]), None if fields[1] == ZERO_ADDRESS else fields[1])
         return Relayers((await self.account(sponsor)).relayers)
 
     async def part_of(self, sponsor: Address, keys: Sequence[bytes]) -> tuple[int, ...]:
         """Return the part of the daily limit that has these keys, and the sum of the sponsor's parts."""
-        return (self.is_current and await self._read("partOf", sponsor, keys)) or (0, 0)
+        return (self.is_shareable and await self._read("partOf", sponsor, keys)) or (0, 0)
 
     async def target(self, sponsor: Address, target: Address) -> GasTarget:
         """Return a sponsor's settings for a contract."""

@@ -142,9 +142,11 @@ class ScanCache:
     @cached_property
     def _shared(self) -> list[str]:
         """The contracts whose searches one query serves, if ranges are narrow."""
-        from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS  # It loads the code for transactions.
+        # The module loads the code for transactions.
+        from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_9
 
-        return sorted(address.lower() for address in (*self._contracts, str(GAS_DEPOSITS)) if address)
+        deposits = {str(GAS_DEPOSITS), str(GAS_DEPOSITS_0_9)}
+        return sorted(address.lower() for address in (*self._contracts, *deposits) if address)
 
     def forget(self) -> None:
         """Discard the scans, because the endpoint has left out logs."""

@@ -54,7 +54,7 @@ class Part:
             label, can_record, account = "balance in the fee vault", at.has_overdraft, await at.account(owner)
             limit, balance = account.budget, account.balance
         else:
-            label, can_record, deposit = "gas deposit", at.is_current, await at.account(owner)
+            label, can_record, deposit = "gas deposit", at.is_shareable, await at.account(owner)
             limit, balance = deposit.per_day, deposit.balance
         keys = [keccak(machine + name.encode()) for name in dict.fromkeys(names) if can_record]
         own, total = await at.part_of(owner, keys)

@@ -4,7 +4,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.gas_deposits import (
+    EARLIER_GAS_DEPOSITS,
     MAX_RELAYERS,
     GasAccount,
     GasDeposits,
@@ -20,6 +22,7 @@ from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.operations.aggregator_features import all_serve_new_deposit
 from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.feed import DeclaredFeed
@@ -39,6 +42,7 @@ from hourglass.operations.gas_deposits import (
     warn_about_unfunded_relayers,
 )
 from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, is_replaced, set_reserve
+from hourglass.operations.gas_sponsoring import move_gas_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.forecast import ActionCosts
@@ -195,7 +199,7 @@ async def plan_gas(
         wanted = sum(DAY_S // age_s for age_s in contract.heartbeats_s)
         updates_per_day += min(wanted, DAY_S // max(interval_s, 1))
         await planner.note_replaced("feed", contract.replaces)
-    if is_new and account.has_terms and not deposits.is_current:
+    if is_new and account.has_terms and not deposits.is_shareable:
         # An earlier build records no part, so only the cover keeps a run after an interruption from paying again.
         plan.steps += [plan.steps.pop(first_step) for _ in range(funding_steps)]
     funded = await planner.plan_reserves(covered, targets, own)
@@ -203,6 +207,7 @@ async def plan_gas(
     costs = ActionCosts.combine(target.actions for target in covered if target.actions)
     if costs is not None and site.destination_id is not None:
         await planner.note_actions(costs, funded.deposit)
+    await planner.plan_move(workflows, per_day)
     return funded
 
 
@@ -368,12 +373,7 @@ class _GasPlanner:
         self, covered: Sequence[Covered], targets: set[Address], own: set[Address]
     ) -> GasBudget:
         """Plan the feeds' and all forwarders' reserves. Return the project's amounts, without others' reserves."""
-        owner, deposits, chain_id = self.site.target.address, self.deposits, self._chain_id
-        if not deposits.is_current:
-            self.plan.warn(
-                f"The gas deposit on chain {chain_id} is in an earlier release's contract, and `hourglass doctor` "
-                f"names what that lacks. After the aggregators upgrade, run `hourglass gas move --chain {chain_id}`."
-            )
+        owner, deposits = self.site.target.address, self.deposits
         unreserved = self.account.balance + self._unpaid_wei(self.account)
         unreserved -= (await deposits.reserve(owner, ZERO_ADDRESS)).all_reserves
         own_wei, added_wei = await self._plan_feed_reserves(covered, unreserved)
@@ -440,6 +440,35 @@ class _GasPlanner:
         self.plan.steps.append(
             Step(self._chain_id, text, lambda: send(target(), reserve, by_hand), is_optional=is_growth)
         )
+
+    async def plan_move(self, workflows: Sequence[str], per_day: int) -> None:
+        """Move the deposit to this release's contract as the chain's last step, or name what earlier ones hold."""
+        payer, chain_id = self.site.target, self._chain_id
+        command = f"`hourglass gas move --chain {chain_id}`"
+
+        async def connect_source() -> EvmChain:
+            return self.site.source.chain
+
+        async def move() -> None:
+            await move_gas_deposit(payer, connect_source)
+            moved = await Part.read(self.site, GasDeposits(payer.chain, await payer.chain.head()), workflows)
+            await moved.write(per_day)
+
+        if self.deposits.is_current:
+            for address in EARLIER_GAS_DEPOSITS:
+                if wei := (await replace(self.deposits, address=address).account(payer.address)).balance:
+                    self.plan.warn(
+                        f"The replaced gas deposit {address} on chain {chain_id} still holds "
+                        f"{ETHER.format_amount(wei)} of {payer.address}. To use it, run {command}."
+                    )
+        elif await all_serve_new_deposit(payer.network):
+            text = "Move the gas deposit, with its limits, reserves and covered contracts, to this release's contract."
+            self.plan.steps.append(Step(chain_id, text, move, is_optional=True))
+        else:
+            self.plan.warn(
+                f"The gas deposit on chain {chain_id} is in an earlier release's contract, and `hourglass doctor` "
+                f"names what that lacks. After the aggregators upgrade, run {command}."
+            )
 
     async def note_low_limits(self, updates_per_day: int) -> None:
         """Warn if the limits would stop the payments at the current gas price, even if no price moves."""

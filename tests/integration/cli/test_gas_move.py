@@ -130,6 +130,25 @@ async def test_a_move_succeeds_although_the_balance_falls_while_a_multisig_signs
     assert await sponsor.balances() == [0, ETHER]
 
 
+async def test_the_contract_that_aggregators_use_has_ether_after_each_transaction_of_a_move(
+    sponsor: Sponsor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    owner, chain, send = sponsor.world.admin.address, evm(sponsor.world), Payer.send
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "setTerms", ETHER, 10**11, [RELAYER]))
+    available: list[int] = []
+
+    async def send_and_read(payer: Payer, call: Call, *labels: str) -> Any:
+        receipt = await send(payer, call, *labels)
+        deposits = await GasDeposits.of_sponsor(payer.chain, owner)
+        available.append((await deposits.account(owner)).available)
+        return receipt
+
+    monkeypatch.setattr(Payer, "send", send_and_read)
+    await sponsor.gas("move")
+    assert (min(available), available[-1]) == (ETHER // 2, ETHER)
+    assert (await GasDeposits.of_sponsor(chain, owner)).is_current
+
+
 async def test_a_balance_alone_does_not_select_the_earlier_contract_and_can_be_withdrawn(
     sponsor: Sponsor,
 ) -> None:

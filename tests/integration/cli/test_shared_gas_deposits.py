@@ -8,7 +8,13 @@ from support.projects.declared_projects import SOURCE, Author
 
 from aggregator.status.status_report import FEATURES
 from hourglass.chain.contracts.builds import Build
-from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE, GAS_DEPOSITS_0_8, GasDeposits, build_call
+from hourglass.chain.fees.gas_deposits import (
+    DEPOSITS_0_9_FEATURE,
+    DEPOSITS_FEATURE,
+    GAS_DEPOSITS_0_8,
+    GasDeposits,
+    build_call,
+)
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.project_network import serve_mock
@@ -21,7 +27,9 @@ from hourglass.workflow.streams.series import BACKOFF_FEATURE
 pytestmark = pytest.mark.processes
 
 ETHER, DESTINATION = 10**18, 31_338
-FEATURES_OF_0_8 = [name for name in FEATURES if name not in (DEPOSITS_FEATURE, BACKOFF_FEATURE)]
+FEATURES_OF_0_8 = [
+    name for name in FEATURES if name not in (DEPOSITS_FEATURE, DEPOSITS_0_9_FEATURE, BACKOFF_FEATURE)
+]
 
 
 def declare_results(author: Author, name: str, per_day: str) -> None:
@@ -173,10 +181,14 @@ async def test_a_first_deposit_goes_where_an_aggregator_of_0_8_0_serves_it(autho
         assert (author.sent, await contracts_in_use()) == ([], [GAS_DEPOSITS_0_8] * 2)
 
         status["features"] = list(FEATURES)
-        await user.run_json("gas", "move", "--chain", str(DESTINATION))
+        unattended = await user.run(*author.write())
+        assert "Move the gas deposit" in unattended.output.partition("Skipped:")[2]
+        assert await contracts_in_use() == [GAS_DEPOSITS_0_8] * 2
         await author.publish()
         assert (await author.gas(owner, DESTINATION))[:2] == ("1 ETH", "0.1 ETH")
         assert (await contracts_in_use())[1] != GAS_DEPOSITS_0_8
+        await author.publish()
+        assert author.sent == []
 
 
 @pytest.mark.parametrize("is_upgraded", [True, False])

@@ -176,7 +176,7 @@ class Reimbursements:
         share = await deposits.feed_share(sponsor, target, self.relayer) if is_shared else None
         reserve = await deposits.reserve(sponsor, target) if is_feed and own else GasReserve()
         available, action_reserve = account.available if share is None else share.available, 0
-        if deposits.is_current and reserve.keys == ACTION_KEYS:
+        if deposits.is_shareable and reserve.keys == ACTION_KEYS:
             # `updateFeed` itself draws on a forwarder's reserve, so the node counts it among the ordinary funds.
             available, action_reserve = available + reserve.left, reserve.size
             reserve = GasReserve(all_reserves=reserve.all_reserves - reserve.size)
