@@ -34,6 +34,20 @@ of its measured gas. The aggregators get the rest as a group, with the next payo
 """
 
 
+@dataclass(frozen=True, slots=True)
+class Promise:
+    """A contract's promise to repay a call in the same transaction."""
+
+    payer: Address | None = None
+    """The account that could keep breaking the promise. None if the sender makes the call whatever it is repaid."""
+    is_by_schedule: bool = False
+
+    def find_underpayment(self, receipt: "Receipt") -> int | None:
+        """Return the wei that a transaction repaid if that is too little, and otherwise None."""
+        paid_wei = receipt.start_paid_wei if self.is_by_schedule else receipt.credited_wei
+        return None if paid_wei is None or receipt.is_repaid(AT_COST_PERCENT, paid_wei) else paid_wei
+
+
 class BaseCall:
     """The properties of a call that decide how its transaction is sent. Subclasses override the defaults."""
 
@@ -70,6 +84,11 @@ class BaseCall:
     def is_paid_at_cost(self) -> bool:
         """True if an at-cost fee vault is expected to reimburse the call."""
         return False
+
+    @property
+    def promise(self) -> Promise | None:
+        """The repayment on which the sender relies, which it checks in the receipt."""
+        return Promise() if self.is_paid_at_cost else None
 
     @property
     def is_tip_capped(self) -> bool:
@@ -330,6 +349,8 @@ class Receipt:
     """Ether that the fee vault credited, or a gas deposit or a verifier paid, to the sender in this transaction."""
     reverted: tuple[RevertedCall, ...] = ()
     """The calls of a batch that reverted while the transaction as a whole succeeded."""
+    start_paid_wei: int | None = None
+    """Ether that the called schedule or renewal account paid for a start's gas, or None if it logged no start."""
 
     @property
     def started_executions(self) -> list[ExecutionId]:
@@ -350,4 +371,8 @@ class Receipt:
     @property
     def is_reimbursed_at_cost(self) -> bool:
         """True if the sender got back what an at-cost fee vault pays at once for a covered transaction."""
-        return 100 * self.credited_wei >= AT_COST_PERCENT * self.cost_wei
+        return self.is_repaid(AT_COST_PERCENT)
+
+    def is_repaid(self, percent: int, paid_wei: int | None = None) -> bool:
+        """Return True if a payment, by default `credited_wei`, is at least this share of the cost."""
+        return 100 * (self.credited_wei if paid_wei is None else paid_wei) >= percent * self.cost_wei

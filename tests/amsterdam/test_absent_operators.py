@@ -42,8 +42,8 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
 from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.rolling_budget import RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import RollingBudget
 from hourglass.devtools.bench import template_service
 from hourglass.devtools.bench.monthly_gas import Scenario, measure_month
 from hourglass.devtools.bench.template_service import (

@@ -33,6 +33,7 @@ from aggregator.extensions.delivery.metrics import (
     delivery_metric_families,
     feed_metric_families,
     remote_delivery_metric_families,
+    repayment_metric_families,
 )
 from aggregator.leader_rotation import WorkState, delivery_retry_policy
 from aggregator.sending.sending_order import SendingOrder
@@ -147,6 +148,7 @@ class DeliveryExtension(Extension):
         self._feeds: list[StreamFeedWork] = []
         self._checks: list[DisarmedStreamWork] = []
         chains = core.chain, *(destination.sender.chain for destination in other_chains)
+        self._senders = core.sender, *(destination.sender for destination in other_chains)
         self._deposit_forecasts = DepositForecasts()
         self._audits = _build_audit_jobs(core, chains, self._feeds)
         if self._local is None:
@@ -205,6 +207,7 @@ class DeliveryExtension(Extension):
         yield from delivery_metric_families(self._local)
         yield from remote_delivery_metric_families(self._remote)
         yield from feed_metric_families(self._feeds, self._deposit_forecasts)
+        yield from repayment_metric_families(self._senders)
         yield from audit_metric_families(self._audits)
 
     def routes(self) -> Sequence[web.RouteDef]:

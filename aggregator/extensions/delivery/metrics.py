@@ -16,6 +16,8 @@ from aggregator.leader_rotation import WorkState
 from aggregator.metrics import COUNTER, GAUGE, define_metric
 from aggregator.streams.latest import MAX_STREAMS
 from hourglass.chain.loop_time import loop_time
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.amounts import WEI_PER_ETHER
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.costs.gas_deposits import forecast_gas_deposit, spent_today_wei
 from hourglass.monitoring.metrics import bounded_label
@@ -47,6 +49,19 @@ SUBSIDIZED = define_metric(
     "deliveries_subsidized_total",
     COUNTER,
     "Unpaid deliveries made for creators that have not moved their funds to a new fee vault yet.",
+)
+UNDERPAID = define_metric(
+    "underpaid_transactions_total",
+    COUNTER,
+    "Results, timeouts, starts, deliveries, feed updates and actions that repaid less than 70 % of their cost, "
+    "although a contract had promised to repay them.",
+    "chain",
+)
+UNDERPAID_ETHER = define_metric(
+    "underpaid_ether_total",
+    COUNTER,
+    "Ether that underpaid transactions cost, less what they repaid.",
+    "chain",
 )
 REMOTE_DELIVERIES = define_metric(
     "remote_deliveries",
@@ -122,6 +137,8 @@ METRICS = (
     GIVEN_UP,
     UNPAID,
     SUBSIDIZED,
+    UNDERPAID,
+    UNDERPAID_ETHER,
     REMOTE_DELIVERIES,
     REMOTE_WAIT,
     FEEDS,
@@ -172,6 +189,15 @@ def delivery_metric_families(work: DeliveryWork | None) -> Iterator[Family]:
     yield GIVEN_UP.with_value(0 if work is None else work.given_up)
     yield UNPAID.with_value(0 if work is None else work.count_unpaid())
     yield SUBSIDIZED.with_value(0 if work is None else work.subsidized)
+
+
+def repayment_metric_families(senders: Sequence[TransactionSender]) -> Iterator[Family]:
+    """Yield the broken promises of repayment on each sender's chain."""
+    by_chain = {(str(sender.chain.chain_id),): sender.spending.shortfalls for sender in senders}
+    yield UNDERPAID.with_samples({chain: shortfalls.count for chain, shortfalls in by_chain.items()})
+    yield UNDERPAID_ETHER.with_samples(
+        {chain: shortfalls.lost_wei / WEI_PER_ETHER for chain, shortfalls in by_chain.items()}
+    )
 
 
 def remote_delivery_metric_families(works: Sequence[ReportWork]) -> Iterator[Family]:

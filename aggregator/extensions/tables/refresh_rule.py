@@ -56,7 +56,7 @@ def is_covered(gas: int, quote: FeeQuote, balance_wei: int) -> bool:
 
 def is_repaid(receipt: Receipt) -> bool:
     """Return True if the verifier has reimbursed a refresh or a handover."""
-    return 100 * receipt.credited_wei >= REPAID_PERCENT * receipt.cost_wei
+    return receipt.is_repaid(REPAID_PERCENT)
 
 
 @dataclass(frozen=True, slots=True)

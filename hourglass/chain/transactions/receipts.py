@@ -5,7 +5,13 @@ from typing import Any
 
 from hourglass.chain.calls import Receipt, RevertedCall
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.encoding.decoding import decode_events, decode_log, format_contract_error, rollup_fee
+from hourglass.chain.encoding.decoding import (
+    DECODING_ERRORS,
+    decode_events,
+    decode_log,
+    format_contract_error,
+    rollup_fee,
+)
 from hourglass.chain.fees.gas_deposits import CONTRACT, EARLIER_GAS_DEPOSITS, GAS_DEPOSITS
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.keccak import keccak
@@ -14,6 +20,16 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, T
 
 CREDITED = "Credited"
 GAS_REIMBURSED_TOPIC = "0x" + keccak(b"GasReimbursed(address,uint256,uint256)").hex()
+START_EVENTS = {
+    "0x" + keccak(signature).hex(): contract
+    for signature, contract in (
+        (b"Started(uint256,bytes32,address,uint256)", "TimedSchedule"),
+        (b"Renewed(bytes32,bytes32,uint32,address,uint256)", "RenewalAccount"),
+        (b"Locked(bytes32,address,uint256)", "VaultStarts"),
+        (b"EscrowOpened(bytes32,address,address,uint32,uint256,uint32)", "FeeVault"),
+    )
+}
+"""The events that show a start's cost, each with a contract whose ABI has it."""
 
 
 def decode_receipt(machine: Contract, address: Address, raw_receipt: dict[str, Any]) -> Receipt:
@@ -31,6 +47,7 @@ def decode_receipt(machine: Contract, address: Address, raw_receipt: dict[str, A
         reverted=tuple(
             _decode_reverted_call(machine, log) for log in machine_logs if log["topics"][:1] == [reverted]
         ),
+        start_paid_wei=_start_paid_wei(raw_receipt),
     )
 
 
@@ -45,6 +62,27 @@ def _decode_reverted_call(machine: Contract, log: dict[str, Any]) -> RevertedCal
     return RevertedCall(
         index, reason_for_contract_error(name, fields), name, format_contract_error(name, fields)
     )
+
+
+def _start_paid_wei(receipt: dict[str, Any]) -> int | None:
+    """Return what the called schedule or renewal account paid for gas: its spending, less any fee that it sent."""
+    if not receipt.get("to"):
+        return None
+    account, spent_wei, fee_wei = Address.parse(receipt["to"]), None, 0
+    for log in receipt["logs"]:
+        if (contract := START_EVENTS.get(next(iter(log["topics"]), ""))) is None:
+            continue
+        try:
+            name, fields = decode_log(load_contract(contract), log) or ("", {})
+        except DECODING_ERRORS:
+            continue  # A consumer can emit anything under these topics.
+        if "spent" in fields and Address.parse(log["address"]) == account:
+            spent_wei = fields["spent"]
+        elif name == "Locked" and fields["payer"] == account:
+            fee_wei += fields["amount"]
+        elif name == "EscrowOpened" and (fields["payer"], fields["token"]) == (account, ZERO_ADDRESS):
+            fee_wei += fields["perPhase"] * fields["phaseCount"]
+    return None if spent_wei is None else max(0, spent_wei - fee_wei)
 
 
 def reimbursed_wei(receipt: dict[str, Any]) -> int:

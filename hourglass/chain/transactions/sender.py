@@ -28,7 +28,8 @@ from hourglass.chain.transactions.nonces import (
 )
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
-from hourglass.chain.transactions.spending import URGENT_MAX_FEE_GWEI, RollingBudget, SpendingLimits
+from hourglass.chain.transactions.rolling_budget import RollingBudget
+from hourglass.chain.transactions.spending import URGENT_MAX_FEE_GWEI, SpendingLimits
 from hourglass.common.amounts import ETHER_DECIMALS, to_wei
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason

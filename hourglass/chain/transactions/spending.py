@@ -1,12 +1,13 @@
 """Enforces an account's fee cap and 24-hour spending limits, and tracks what the account has spent."""
 
-from collections import deque
 from dataclasses import dataclass, field
 
 from hourglass.chain.calls import Call, FeeQuote, Receipt
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.nonces import NonceTracker, SentTransaction, TrackedNonce
 from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei, plan_transaction
+from hourglass.chain.transactions.rolling_budget import RollingBudget
+from hourglass.chain.transactions.shortfalls import Shortfalls
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -37,54 +38,10 @@ URGENT_MAX_FEE_GWEI = 600.0
 """The default fee cap of urgent calls. It leaves room for a tip at a base fee of 500 gwei, and for replacing a
 transaction that is stuck at the ordinary cap.
 """
-DAY_S = 86_400.0
-MINUTE_S = 60.0
-MAX_NONCES = 1_024
-"""Number of recent transactions whose costs are tracked individually, so that a reorg cannot count a cost twice."""
 CAPPED_COOLDOWN_S = 30.0
 """Seconds for which calls for third parties are rejected at once after their spending limit is reached. Thousands of
 such calls may be waiting, and simulating them would waste RPC requests.
 """
-
-
-@dataclass(slots=True)
-class RollingBudget:
-    """A rolling 24-hour limit on gas costs, tracked in memory only. If `limit_wei` is None, there is no limit."""
-
-    limit_wei: int | None = None
-    _latest: dict[int, tuple[float, int]] = field(default_factory=dict)
-    """The time and cost in wei of each recent nonce. Keyed by nonce, so that a nonce mined again after a reorg counts
-    once.
-    """
-    _earlier: deque[tuple[float, int]] = field(default_factory=deque)
-    """The costs of older nonces, aggregated by minute."""
-    _total_wei: int = 0
-
-    def spend(self, nonce: int, wei: int, now: float) -> None:
-        """Record the cost of a mined nonce."""
-        if self.limit_wei is None:
-            return
-        self._total_wei += wei - self._latest.pop(nonce, (now, 0))[1]
-        self._latest[nonce] = now, wei
-        if len(self._latest) > MAX_NONCES:
-            at, cost = self._latest.pop(next(iter(self._latest)))
-            if self._earlier and at < self._earlier[-1][0] + MINUTE_S:
-                at, cost = self._earlier[-1][0], cost + self._earlier.pop()[1]
-            self._earlier.append((at, cost))
-
-    def can_afford(self, wei: int, reserved_wei: int, now: float, percent: int = 100) -> bool:
-        """Return True if `wei` plus the spent and reserved amounts stays within `percent` of the limit."""
-        if self.limit_wei is None:
-            return True
-        return self.used_wei(now) + reserved_wei + wei <= self.limit_wei * percent // 100
-
-    def used_wei(self, now: float) -> int:
-        """Return the wei spent in the last 24 hours. Always 0 if there is no limit."""
-        while self._earlier and self._earlier[0][0] <= now - DAY_S - MINUTE_S:
-            self._total_wei -= self._earlier.popleft()[1]
-        while self._latest and (oldest := next(iter(self._latest.items())))[1][0] <= now - DAY_S:
-            self._total_wei -= self._latest.pop(oldest[0])[1]
-        return self._total_wei
 
 
 @dataclass(slots=True, kw_only=True)
@@ -103,6 +60,8 @@ class SpendingLimits:
     spent_wei: int = field(default=0, init=False)
     credited_wei: int = field(default=0, init=False)
     """Total ether that the fee vault credited to the account in this process's transactions, in wei."""
+    shortfalls: Shortfalls = field(default_factory=Shortfalls, init=False)
+    """The transactions that repaid less than promised. They share the size of the third-party budget."""
     _sponsor_losses: dict[Address, RollingBudget] = field(default_factory=dict, init=False)
     """The losses of the last 24 hours by sponsor, from calls that may use the overdraft."""
     _capped_until: dict[TransactionCause, float] = field(default_factory=dict, init=False)
@@ -142,6 +101,7 @@ class SpendingLimits:
         self, call: Call, cause: TransactionCause, quote: FeeQuote, wei: int, nonces: NonceTracker
     ) -> None:
         """Raise ChainError if a new transaction costing up to `wei` would exceed the fee cap or a spending limit."""
+        self.shortfalls.require_credit(call, self.third_party_budget.limit_wei)
         can_wait = call.is_reimbursable and not call.is_essential
         self.require_within_limits(
             quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if can_wait else 100, is_urgent=call.is_urgent
@@ -226,6 +186,9 @@ class SpendingLimits:
         self.third_party_budget.spend(tracked.nonce, lost_wei, loop_time())
         if (sponsor := tracked.overdraft_account) is not None:
             self._record_sponsor_loss(sponsor, tracked.nonce, lost_wei)
+        if call is not None:
+            limit_wei = self.third_party_budget.limit_wei
+            self.shortfalls.record(call, receipt, tracked.nonce, limit_wei, is_new=not tracked.is_counted)
         if not tracked.is_counted:
             self.gas_used += receipt.gas_used
             self.spent_wei += receipt.cost_wei

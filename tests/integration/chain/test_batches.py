@@ -13,8 +13,9 @@ from hourglass.chain.calls import Batch, Receipt, SubmitPhaseResult
 from hourglass.chain.transactions.batches import receipt_for_call
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.rolling_budget import RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SECOND, TWO_PHASES

@@ -69,3 +69,14 @@ async def set_consumer(
         "setConsumer", workflow, phase, str(consumer or ZERO_ADDRESS), gas_limit
     )
     await TransactionSender(chain, creator).send(CallContract(deliveries, data))
+
+
+async def deploy_caller(chain: EvmChain, admin: SigningAccount, call: CallContract) -> Address:
+    """Deploy a consumer that uses up all but 150,000 of its gas, and then makes this call."""
+    size = f"60{len(call.data):02x}"
+    # `supportsInterface` is answered as by BURNER. Any other call jumps to the loop at 0x29.
+    dispatch = f"{BURNER[:12].hex()}601257602956{BURNER[16:].hex()}"
+    burn, send = "5b620249f05a11602957", f"5f5f{size}5f5f73{call.to.hex()}5af100"
+    offset = len(dispatch + burn + send) // 2 + 6
+    code = bytes.fromhex(f"{dispatch}{burn}{size}60{offset:02x}5f39{send}") + call.data
+    return await create(chain, admin, _creation_code(code))

@@ -13,8 +13,9 @@ from support.chain.account_model import GAS, GWEI, AccountModel, Sent
 from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.rolling_budget import DAY_S, RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import CAPPED_COOLDOWN_S, DAY_S, RollingBudget, SpendingLimits
+from hourglass.chain.transactions.spending import CAPPED_COOLDOWN_S, SpendingLimits
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.reasons import Reason

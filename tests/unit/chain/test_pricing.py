@@ -12,7 +12,7 @@ from hourglass.chain.transactions.pricing import (
     plan_transaction,
     refunded_tip,
 )
-from hourglass.chain.transactions.spending import DAY_S, RollingBudget
+from hourglass.chain.transactions.rolling_budget import DAY_S, RollingBudget
 
 WEI = st.integers(0, 10**15)
 

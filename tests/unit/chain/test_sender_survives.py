@@ -24,8 +24,9 @@ from hourglass.chain.transactions.account import SigningAccount
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.receipts import decode_receipt
+from hourglass.chain.transactions.rolling_budget import DAY_S, RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import DAY_S, RollingBudget, SpendingLimits
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY

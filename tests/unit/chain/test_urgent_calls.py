@@ -13,8 +13,8 @@ from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.transactions.account import SigningAccount
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei
+from hourglass.chain.transactions.rolling_budget import DAY_S, RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import DAY_S, RollingBudget
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate, UrgentFeedUpdate
 from hourglass.reasons import Reason

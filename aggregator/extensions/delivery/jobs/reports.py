@@ -146,7 +146,9 @@ class CrossChainDeliveries:
         paid = build_call(offer.deposits, "deliverReport", direct.to, signed.report, certificate)
         if await self.reimbursements.refusal(offer, paid):
             return direct
-        return ReimbursedReport(paid.to, paid.data, min_gas=direct.min_gas, execution_id=execution_id)
+        return ReimbursedReport(
+            paid.to, paid.data, min_gas=direct.min_gas, execution_id=execution_id, sponsor=registered.creator
+        )
 
     async def is_overtaken(self, arguments: DeliveryArguments) -> bool:
         """Return True if the chain has a new table since this delivery was prepared. Raises `ChainError`."""

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Protocol
 
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, Promise
 from hourglass.chain.port import EventContract
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
@@ -88,6 +88,11 @@ class DeliverResult(CallContract):
     """None if the sender does not depend on a reimbursement."""
     subsidy: str = field(default="", compare=False, kw_only=True)
     """Why the sender bears the gas, if it delivers only because the creator may not have moved to a new vault yet."""
+
+    @property
+    def promise(self) -> Promise | None:
+        """The creator's repayment, if the sender depends on it."""
+        return None if self.cover is None else Promise(self.cover.payer)
 
 
 class RefusalOutcome(Enum):

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from hourglass.chain.calls import CallContract, FeeQuote
+from hourglass.chain.calls import CallContract, FeeQuote, Promise
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasDeposits, GasTarget
 from hourglass.chain.fees.gas_reserves import ACTION_KEYS, COST_MARGIN_PERCENT, GasReserve
 from hourglass.chain.port import Chain
@@ -39,6 +39,11 @@ class ReimbursedFeedUpdate(CallContract):
     min_gas: int = field(default=0, compare=False)
     """The least gas limit. A forwarder requires the whole gas limit of its calls, however little they use."""
 
+    @property
+    def promise(self) -> Promise:
+        """The gas deposit's repayment. No earlier shortfall holds back a halt, whose losses have their own limit."""
+        return Promise(None if self.is_allowlisted or self.is_urgent else self.sponsor)
+
 
 @dataclass(frozen=True, slots=True)
 class ReimbursedAction(ReimbursedFeedUpdate):
@@ -68,6 +73,13 @@ class ReimbursedReport(DeliverReport):
     """A `GasDeposits.deliverReport` call."""
 
     is_reimbursable = True
+
+    sponsor: Address | None = field(default=None, compare=False, kw_only=True)
+
+    @property
+    def promise(self) -> Promise:
+        """The gas deposit's repayment."""
+        return Promise(self.sponsor)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, Promise
 from hourglass.chain.executions.authorization import Accounts
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.port import ChainLog
@@ -67,6 +67,11 @@ class StartOccurrence(CallContract):
     def is_reimbursed_in_full(self) -> bool:
         """True if the schedule pays for this start."""
         return self.is_paid
+
+    @property
+    def promise(self) -> Promise | None:
+        """The schedule's repayment. Its owner can lower the gas price that it pays while the start is pending."""
+        return Promise(self.to, is_by_schedule=True) if self.is_paid else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,8 +14,9 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.pricing import cap_tip_to_refund, max_cost_wei, plan_transaction
+from hourglass.chain.transactions.rolling_budget import RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments

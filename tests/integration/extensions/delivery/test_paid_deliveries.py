@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 import pytest
 from support.chain.at_cost_vault import ETHER, AtCost
 from support.chain.backends import ChainUnderTest, open_anvil_chain
-from support.chain.consumer_contracts import deploy, set_consumer
+from support.chain.consumer_contracts import deploy, deploy_caller, set_consumer
 from support.chain.fee_vaults import MILLI_ETHER, PRICES, RELEASE_0_8_0, open_vault, raise_base_fee
 from support.chain.shared_chain import SharedChain
 from support.waiting import TIMEOUT_S
@@ -17,8 +17,9 @@ from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.fees.vault import Allowance, FeeVault
 from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.rolling_budget import RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts import payment
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
@@ -154,6 +155,33 @@ async def test_by_default_an_at_cost_vault_ends_unpaid_deliveries_after_a_grace_
     receipt = await sender.send(paid, TransactionCause.PAYING_STRANGER)
     assert receipt.is_reimbursed_at_cost
     assert spending.third_party_wei == 0
+
+
+async def test_a_consumer_that_erases_its_repayment_in_a_released_vault_loses_its_deliveries(
+    scene: Scene,
+) -> None:
+    world, fees = scene.world, await AtCost.install(scene.world, RELEASE_0_8_0)
+    await fees.fund(ETHER)
+    await fees.sponsor(scene.deliveries.address)
+    spending = SpendingLimits(third_party_budget=RollingBudget(MILLI_ETHER // 10))
+    sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S, spending=spending)
+    paid = replace(scene, deliveries=replace(scene.deliveries, only_paid=None))
+    await paid.delivered(sender)
+    assert spending.shortfalls.count == 0
+
+    # The consumer has the creator "repay" gas to an account of the creator's own.
+    erase = fees.vault.build_call("payGas", world.admin.address, Address(b"\x55" * 20), 3_000_000, 2**256 - 1)
+    consumer = await deploy_caller(scene.chain, world.admin, erase)
+    await fees.sponsor(consumer)
+    deliveries = scene.deliveries.address
+    await set_consumer(scene.chain, deliveries, world.admin, scene.workflow, FIRST, consumer, 1_000_000)
+    paid = replace(scene, deliveries=EvmDeliveries(scene.chain, deliveries, only_paid=None))
+    receipt = await paid.delivered(sender)
+    assert receipt.credited_wei < receipt.cost_wei // 10
+    assert (spending.shortfalls.count, spending.shortfalls.lost_wei) == (1, receipt.net_cost_wei)
+    with pytest.raises(ChainError) as held:
+        await paid.delivered(sender)
+    assert held.value.reason is Reason.STRANGERS_CAPPED
 
 
 async def test_a_workflow_registered_under_an_at_cost_vault_gets_no_unpaid_deliveries(scene: Scene) -> None:

@@ -16,6 +16,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.loop_time import loop_time
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
 from hourglass.errors import ChainError
@@ -121,6 +122,29 @@ async def test_a_sponsored_schedule_is_judged_by_its_owners_balance_and_budget(
     assert rejection.reason is Reason.BALANCE_SPENT
     await scene.fees.fund(0)
     assert isinstance(await scene.prepare(schedule), StartOccurrence)
+
+
+@pytest.mark.parametrize("is_sponsored", [True, False])
+async def test_a_start_whose_owner_lowered_the_gas_price_first_counts_as_underpaid(
+    scene: Scene, is_sponsored: bool
+) -> None:
+    world = scene.fees.world
+    await scene.fees.fund(ETHER)
+    schedule = await scene.create(0 if is_sponsored else ETHER)
+    if not is_sponsored:
+        await world.send(scene.fees.vault.build_allow_call(schedule, 0))
+    sender, counts = TransactionSender(world.chain, THIRD_PARTY), []
+    for price_wei in (LIMITS.max_gas_price_wei, 1):
+        await world.advance(HOUR_S)
+        ready = await scene.prepare(schedule)
+        assert isinstance(ready, StartOccurrence)
+        limits = SpendingLimits(LIMITS.per_day_wei, price_wei).as_tuple()
+        await world.send(EvmSchedules.build_owner_call(schedule, "setLimits", limits))
+        receipt = await sender.send(ready)
+        counts.append(sender.spending.shortfalls.count)
+        await world.send(await world.build_result_submission(receipt.started_executions[0], FIRST, b"done"))
+    assert counts == [0, 1]
+    assert sender.spending.shortfalls.lost_wei == pytest.approx(receipt.cost_wei, rel=0.001)
 
 
 async def test_fabricated_events_stop_at_the_schedules_own_limit(scene: Scene) -> None:

@@ -30,8 +30,9 @@ from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S, REFRESH_INTERVAL
 from hourglass.chain.tables.acceptance import LATEST, TableId
 from hourglass.chain.tables.refresh_gas import max_members
 from hourglass.chain.tables.refreshing import OptionalRefresh
+from hourglass.chain.transactions.rolling_budget import RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.devtools.simulator.network import derive_account
 from hourglass.extensions.services.facts import TableUse
 from hourglass.extensions.services.health import ServiceState

@@ -21,8 +21,9 @@ from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.rolling_budget import RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
 from hourglass.devtools.simulator.network import derive_account

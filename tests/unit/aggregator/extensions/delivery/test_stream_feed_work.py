@@ -27,7 +27,8 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasTarge
 from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.transactions.nonces import NonceTracker, TrackedNonce
-from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.chain.transactions.rolling_budget import RollingBudget
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent

@@ -19,7 +19,8 @@ from hourglass.chain.calls import Call, CallContract, FeeQuote
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.pricing import TransactionCause
-from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.chain.transactions.rolling_budget import RollingBudget
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.meter import Period, SettledPart, StreamRate
 from hourglass.reasons import Reason
