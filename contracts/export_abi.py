@@ -120,7 +120,7 @@ ERRORS_THROUGH = {
         "EquivocationJudge",
         "AllocationManagerSlasher",
     ),
-    "AtCostVault": ("WorkflowStateMachine", "OperatorTable", "EcdsaOperatorTable"),
+    "AtCostVault": ("WorkflowStateMachine", "WorkflowRegistry", "OperatorTable", "EcdsaOperatorTable"),
     "StreamMeter": ("OperatorTable", "EcdsaOperatorTable"),
     "TaskMailbox": ("OperatorTable", "EcdsaOperatorTable"),
 }

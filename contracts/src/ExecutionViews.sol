@@ -4,6 +4,7 @@ pragma solidity ^0.8.30;
 import {WorkflowRecords} from "./WorkflowRecords.sol";
 import {OperatorSet} from "./interfaces/ICertificateVerifier.sol";
 import {IWorkflowExecutions} from "./interfaces/IWorkflowStateMachine.sol";
+import {Payloads} from "./libraries/Payloads.sol";
 import {PhaseDigests} from "./libraries/PhaseDigests.sol";
 import {PhaseResults} from "./libraries/PhaseResults.sol";
 
@@ -26,7 +27,7 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
             deadline: _deadlineOf(_workflowOf(execution), execution),
             phaseCount: execution.phaseCount,
             resolvedMask: _resolvedOf(execution),
-            payload: execution.payload
+            payload: Payloads.read(_state(), execution)
         });
     }
 
@@ -35,7 +36,7 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
         Execution storage execution = _execution(executionId);
         Phase storage phase = _phase(executionId, execution, phaseIndex);
         Workflow storage workflow = _workflowOf(execution);
-        PhaseConfig storage config = workflow.phases[phaseIndex];
+        PhaseConfig storage config = _config(workflow, phaseIndex);
 
         view_.asOf = uint64(block.timestamp);
         view_.blockNumber = uint64(block.number);
@@ -44,7 +45,7 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
         view_.definitionHash = workflow.definitionHash;
         view_.phaseType = config.phaseType;
         view_.status = _statusOf(executionId, phaseIndex);
-        view_.attempt = phase.attempt;
+        view_.attempt = _attemptOf(execution, phaseIndex);
         OperatorSet memory operatorSet = _operatorSet(workflow, config, phaseIndex);
         (view_.avs, view_.operatorSetId) = (operatorSet.avs, operatorSet.id);
         view_.consensusThreshold = config.consensusThreshold;
@@ -79,9 +80,9 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
     {
         Execution storage execution = _execution(executionId);
         Phase storage phase = _phase(executionId, execution, phaseIndex);
-        if (phase.startedAt == 0) revert PhaseNotActive(phase.status);
+        if (phase.startedAt == 0) revert PhaseNotActive(_recordedStatus(execution, phaseIndex));
         Workflow storage workflow = _workflowOf(execution);
-        PhaseConfig storage config = workflow.phases[phaseIndex];
+        PhaseConfig storage config = _config(workflow, phaseIndex);
         return PhaseDigests.messageHash(
             _operatorSet(workflow, config, phaseIndex),
             PhaseDigests.slot(executionId, phaseIndex, phase.attempt, round),
@@ -92,18 +93,19 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
 
     /// @inheritdoc IWorkflowExecutions
     function getApprovalDigest(bytes32 executionId, uint32 phaseIndex) external view returns (bytes32) {
-        Phase storage phase = _phase(executionId, _execution(executionId), phaseIndex);
-        return PhaseDigests.approvalDigest(executionId, phaseIndex, phase.attempt);
+        Execution storage execution = _execution(executionId);
+        _phase(executionId, execution, phaseIndex); // Reverts if there is no such phase.
+        return PhaseDigests.approvalDigest(executionId, phaseIndex, _attemptOf(execution, phaseIndex));
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Returns the stored status, or TIMED_OUT if the phase is still open after its deadline. All views derive the
+    /// @dev Returns the recorded status, or TIMED_OUT if the phase is still open after its deadline. All views derive the
     /// status here.
     function _statusOf(bytes32 executionId, uint32 phaseIndex) private view returns (PhaseStatus status) {
         Execution storage execution = _execution(executionId);
         Phase storage phase = _phase(executionId, execution, phaseIndex);
-        status = phase.status;
+        status = _recordedStatus(execution, phaseIndex);
         if (status != PhaseStatus.ACTIVE && status != PhaseStatus.CONDITIONAL_WAITING) return status;
         Workflow storage workflow = _workflowOf(execution);
         uint64 deadline = _deadlineFrom(phase.startedAt, workflow, execution, _config(workflow, phaseIndex));

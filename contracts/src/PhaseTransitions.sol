@@ -16,8 +16,6 @@ import {StakeTables} from "./libraries/StakeTables.sol";
 abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditions {
     using PhaseSets for uint64;
 
-    uint32 private constant FIRST_ATTEMPT = 1;
-
     // ── Ending phases ────────────────────────────────────────────────────────────────────────────────
 
     /// @dev Marks a phase as resolved, together with the chain of phases for which it is the fallback. Returns the
@@ -83,7 +81,8 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         uint32 index
     ) internal returns (uint64 unblocked) {
         while (true) {
-            if (execution.phases[index].status == PhaseStatus.SKIPPED) {
+            // A phase that has failed has a record, and one that was skipped instead of starting has none.
+            if (execution.phases[index].status == PhaseStatus.PENDING) {
                 return _resolve(execution, workflow, index);
             }
             PhaseConfig storage config = _config(workflow, index);
@@ -115,8 +114,8 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
 
     // ── Starting phases ─────────────────────────────────────────────────────────────────────────
 
-    /// @dev Starts the phase's next attempt. If the attempt cannot start, marks the phase as skipped or failed and
-    /// returns false.
+    /// @dev Starts the phase's next attempt. If the attempt cannot start, skips the phase or marks it as failed, and
+    /// returns false. The caller must then resolve a skipped phase, which is all that records the skip.
     function _startOrEnd(
         StakeTables.StakeCache memory stakeCache,
         bytes32 executionId,
@@ -133,11 +132,11 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
             : _start(stakeCache, executionId, execution, workflow, index);
         if (errorData.length == 0) return true;
         uint32 attempt = phase.attempt + 1;
-        phase.attempt = attempt;
         if (isUnmet && config.flags & FLAG_SKIP_IF_UNMET != 0) {
-            phase.status = PhaseStatus.SKIPPED;
+            _noteCompactRecord();
             emit PhaseSkipped(executionId, index, attempt);
         } else {
+            phase.attempt = attempt;
             phase.status = PhaseStatus.FAILED;
             emit PhaseFailed(executionId, index, attempt, bytes4(errorData));
         }

@@ -1,25 +1,24 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-import {AccessControlUpgradeable} from "@openzeppelin/contracts-upgradeable/access/AccessControlUpgradeable.sol";
 import {PausableUpgradeable} from "@openzeppelin/contracts-upgradeable/utils/PausableUpgradeable.sol";
 import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/ReentrancyGuardTransient.sol";
 
 import {WorkflowStateMachineStorage} from "./WorkflowStateMachineStorage.sol";
 import {ICertificateVerifier, OperatorSet} from "./interfaces/ICertificateVerifier.sol";
 import {IWorkflowStateMachineErrors} from "./interfaces/IWorkflowStateMachine.sol";
+import {Payloads} from "./libraries/Payloads.sol";
 import {PhaseDigests} from "./libraries/PhaseDigests.sol";
 import {PhaseResults} from "./libraries/PhaseResults.sol";
 import {PhaseSets} from "./libraries/PhaseSets.sol";
 import {StakeTables} from "./libraries/StakeTables.sol";
 
-/// @title Roles and storage accessors shared by WorkflowStateMachine and WorkflowRegistry
-/// @notice Roles, the pause flag and the reentrancy guard use fixed slots. Both contracts run on the proxy's storage,
+/// @title Storage accessors shared by WorkflowStateMachine and WorkflowRegistry
+/// @notice The pause flag and the reentrancy guard use fixed slots. Both contracts run on the proxy's storage,
 /// so they share that state.
 abstract contract WorkflowRecords is
     IWorkflowStateMachineErrors,
     WorkflowStateMachineStorage,
-    AccessControlUpgradeable,
     PausableUpgradeable,
     ReentrancyGuardTransient
 {
@@ -28,16 +27,12 @@ abstract contract WorkflowRecords is
 
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
-    bytes32 public constant TRIGGER_SOURCE_ROLE = keccak256("TRIGGER_SOURCE_ROLE");
-    bytes32 public constant UPGRADER_ROLE = keccak256("UPGRADER_ROLE");
-
-    /// @notice The longest result that is stored in full. For longer results only the hash is stored, and the bytes are
-    /// in the PhaseCompleted event.
-    uint256 public constant MAX_STORED_RESULT_BYTES = PhaseResults.MAX_STORED_BYTES;
-
     uint256 internal constant WORD = PhaseResults.WORD;
     /// @dev The number of storage slots that a PhaseConfig occupies.
     uint256 private constant CONFIG_SLOTS = 6;
+    /// @dev The number of phases that `resolvedFirst` covers.
+    uint256 private constant FIRST_PHASES = 16;
+    uint32 internal constant FIRST_ATTEMPT = 1;
 
     // ── Lookups ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -71,7 +66,27 @@ abstract contract WorkflowRecords is
 
     /// @dev Returns the bitmask of resolved phases, which no longer block their dependents.
     function _resolvedOf(Execution storage execution) internal view returns (uint64) {
+        // Only releases without workflow numbers recorded the first phases in `resolvedMask`.
+        if (execution.phaseCount <= FIRST_PHASES && execution.workflowNumber != 0) return execution.resolvedFirst;
         return execution.resolvedFirst | execution.resolvedMask;
+    }
+
+    /// @dev Returns a phase's status, whatever the time. A phase that is skipped before it starts gets no slot. It is
+    /// recognized as the only kind of phase that is resolved while its record says PENDING.
+    function _recordedStatus(Execution storage execution, uint32 index) internal view returns (PhaseStatus status) {
+        status = execution.phases[index].status;
+        if (status == PhaseStatus.PENDING && _resolvedOf(execution).has(index)) status = PhaseStatus.SKIPPED;
+    }
+
+    /// @dev Returns the number of a phase's latest attempt, or 0 if it has had none. A skip counts as an attempt.
+    function _attemptOf(Execution storage execution, uint32 index) internal view returns (uint32 attempt) {
+        attempt = execution.phases[index].attempt;
+        if (attempt == 0 && _resolvedOf(execution).has(index)) attempt = FIRST_ATTEMPT;
+    }
+
+    /// @dev Notes that a record exists which earlier releases would misread, so that no upgrade may return to them.
+    function _noteCompactRecord() internal {
+        _state().hasCompactRecords = true;
     }
 
     /// @dev Returns `workflow.phases[index]` without a bounds check. The caller must ensure that `index` is in range.
@@ -188,17 +203,20 @@ abstract contract WorkflowRecords is
         for (uint256 i = 0; i < dependencies.length; ++i) {
             resultHashes[i] = _resultHashOf(_resultSource(workflow, execution, dependencies[i]));
         }
-        bytes32 payloadHash = execution.payloadHash;
-        if (payloadHash == 0) payloadHash = keccak256(execution.payload);
-        return PhaseDigests.inputsHash(payloadHash, dependencies, resultHashes);
+        return PhaseDigests.inputsHash(Payloads.hashOf(_state(), execution), dependencies, resultHashes);
     }
 
     /// @dev Returns the phase's dependencies in definition order. Ascending lists are derived from the bitmask instead
     /// of being stored.
     function _dependencies(PhaseConfig storage config) internal view returns (uint32[] memory dependencies) {
         uint64 mask = config.dependencyMask;
+        uint32[] storage stored = config.dependencies;
         // A list with fewer than two entries is always ascending, so skip the storage read.
-        if (mask.withoutLowest() != 0) dependencies = config.dependencies;
-        return dependencies.length != 0 ? dependencies : mask.members();
+        if (mask.withoutLowest() == 0 || stored.length == 0) return mask.members();
+        // The compiler's own copy of the whole list adds 400 bytes to the state machine.
+        dependencies = new uint32[](stored.length);
+        for (uint256 i = 0; i < dependencies.length; ++i) {
+            dependencies[i] = stored[i];
+        }
     }
 }

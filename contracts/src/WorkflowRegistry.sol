@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
+import {AccessControlUpgradeable} from "@openzeppelin/contracts-upgradeable/access/AccessControlUpgradeable.sol";
+
 import {WorkflowRecords} from "./WorkflowRecords.sol";
 import {ICertificateVerifier, OperatorSet} from "./interfaces/ICertificateVerifier.sol";
 import {IECDSACertificateVerifier} from "./interfaces/IECDSACertificateVerifier.sol";
@@ -8,6 +10,7 @@ import {IFeeVault} from "./interfaces/IFeeVault.sol";
 import {ITriggerConditions} from "./interfaces/ITriggerConditions.sol";
 import {IWorkflowExecutions, IWorkflowRegistry} from "./interfaces/IWorkflowStateMachine.sol";
 import {PhaseDigests} from "./libraries/PhaseDigests.sol";
+import {PhaseResults} from "./libraries/PhaseResults.sol";
 import {PhaseSets} from "./libraries/PhaseSets.sol";
 import {Quorum} from "./libraries/Quorum.sol";
 import {StakeTables} from "./libraries/StakeTables.sol";
@@ -20,7 +23,7 @@ import {WorkflowOptions} from "./libraries/WorkflowOptions.sol";
 /// @dev WorkflowStateMachine forwards unknown selectors here with `delegatecall`, so this code runs with the state
 /// machine's storage, address and balance. Calling this contract directly is harmless, because it cannot be initialized
 /// and no account has a role in it.
-contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
+contract WorkflowRegistry is IWorkflowRegistry, AccessControlUpgradeable, WorkflowRecords {
     using PhaseSets for uint64;
 
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
@@ -29,6 +32,12 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
     /// @notice The role that may set fee schedules. The fee vault checks this role.
     bytes32 public constant FEE_MANAGER_ROLE = keccak256("FEE_MANAGER_ROLE");
     bytes32 public constant PAUSER_ROLE = keccak256("PAUSER_ROLE");
+    bytes32 public constant TRIGGER_SOURCE_ROLE = keccak256("TRIGGER_SOURCE_ROLE");
+    bytes32 public constant UPGRADER_ROLE = keccak256("UPGRADER_ROLE");
+
+    /// @notice The longest result that is stored in full. For longer results only the hash is stored, and the bytes are
+    /// in the PhaseCompleted event.
+    uint256 public constant MAX_STORED_RESULT_BYTES = PhaseResults.MAX_STORED_BYTES;
 
     uint256 public constant MAX_NAME_BYTES = WorkflowDefinitions.MAX_NAME_BYTES;
     uint256 public constant MAX_PHASES = WorkflowDefinitions.MAX_PHASES;
@@ -196,11 +205,14 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         phases = new PhaseDefinition[](workflow.phases.length);
         for (uint32 i = 0; i < phases.length; ++i) {
             PhaseConfig storage config = _config(workflow, i);
+            // Equals `_dependencies(config)`, which compiles to more code without the IR pipeline.
+            uint32[] memory dependencies = config.dependencies;
+            if (dependencies.length == 0) dependencies = config.dependencyMask.members();
             phases[i] = PhaseDefinition({
                 name: config.name,
                 phaseType: config.phaseType,
                 timeout: config.timeout,
-                dependencies: _dependencies(config),
+                dependencies: dependencies,
                 triggerCondition: config.triggerCondition,
                 operatorSetId: config.operatorSetId,
                 metadata: config.metadata,

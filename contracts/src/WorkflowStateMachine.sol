@@ -2,16 +2,20 @@
 pragma solidity ^0.8.30;
 
 import {UUPSUpgradeable} from "@openzeppelin/contracts-upgradeable/proxy/utils/UUPSUpgradeable.sol";
+import {ERC1967Utils} from "@openzeppelin/contracts/proxy/ERC1967/ERC1967Utils.sol";
 
 import {ExecutionViews} from "./ExecutionViews.sol";
 import {PhaseConditions} from "./PhaseConditions.sol";
 import {PhaseTransitions} from "./PhaseTransitions.sol";
+import {RoleChecks} from "./RoleChecks.sol";
 import {IBN254CertificateVerifier, IBN254CertificateVerifierTypes} from "./interfaces/IBN254CertificateVerifier.sol";
 import {OperatorSet} from "./interfaces/ICertificateVerifier.sol";
 import {IECDSACertificateVerifier, IECDSACertificateVerifierTypes} from "./interfaces/IECDSACertificateVerifier.sol";
 import {IFeeVault, IFeeVaultTypes} from "./interfaces/IFeeVault.sol";
 import {IWorkflowExecutions} from "./interfaces/IWorkflowStateMachine.sol";
 import {BN254} from "./libraries/BN254.sol";
+import {PackedBytes} from "./libraries/PackedBytes.sol";
+import {Payloads} from "./libraries/Payloads.sol";
 import {PhaseDigests} from "./libraries/PhaseDigests.sol";
 import {PhaseResults} from "./libraries/PhaseResults.sol";
 import {PhaseSets} from "./libraries/PhaseSets.sol";
@@ -26,7 +30,7 @@ import {StakeTables} from "./libraries/StakeTables.sol";
 /// @dev The certificate verifiers (EigenLayer's) and the fee vault are trusted, and are deliberately called without
 /// try/catch. A caught revert is indistinguishable from an out-of-gas error caused by the caller, so catching would let
 /// anyone fail a phase. The one exception is the lookup of a table's total stake; see StakeTables.
-contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeable {
+contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, UUPSUpgradeable {
     using BN254 for BN254.G1Point;
     using BN254 for BN254.G2Point;
     using PhaseResults for Phase;
@@ -101,13 +105,30 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     /// @inheritdoc IWorkflowExecutions
     function version() external pure returns (string memory) {
-        return "0.9.0";
+        return "0.10.0";
     }
 
-    function _authorizeUpgrade(address) internal override onlyRole(UPGRADER_ROLE) {}
+    /// @dev Refuses a rollback once it would lose payloads, results or skips. This guards against a mistake, such as a
+    /// rollback that was safe when it entered a timelock. It does not restrain an upgrader, who may install any code.
+    function _authorizeUpgrade(address implementation) internal view override {
+        _requireRole(UPGRADER_ROLE);
+        if (_state().hasCompactRecords && _predatesCompactRecords(implementation)) {
+            revert ERC1967Utils.ERC1967InvalidImplementation(implementation);
+        }
+    }
+
+    /// @dev Returns true if the implementation's version has five characters and starts with a zero, as only 0.1.0 to
+    /// 0.9.0 do.
+    function _predatesCompactRecords(address implementation) private view returns (bool) {
+        (bool success, bytes memory response) = implementation.staticcall(abi.encodeCall(this.version, ()));
+        if (!success || response.length != 3 * WORD) return false;
+        uint256 length = PackedBytes.wordAt(response, WORD);
+        return length == 5 && bytes1(bytes32(PackedBytes.wordAt(response, 2 * WORD))) == "0";
+    }
 
     /// @inheritdoc IWorkflowExecutions
-    function setMaxTableAge(uint32 age) external onlyRole(DEFAULT_ADMIN_ROLE) {
+    function setMaxTableAge(uint32 age) external {
+        _requireRole(DEFAULT_ADMIN_ROLE);
         if (age > Quorum.MAX_TABLE_AGE) revert Quorum.TableAgeOutOfRange(Quorum.MAX_TABLE_AGE, age);
         _state().maxTableAge = age;
         emit MaxTableAgeSet(age);
@@ -144,8 +165,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         execution.startedAt = uint32(block.timestamp);
         execution.status = ExecutionStatus.RUNNING;
         execution.phaseCount = uint8(phaseCount);
-        execution.payload = payload;
-        if (payload.length > PhaseResults.MAX_REHASHED_BYTES) execution.payloadHash = keccak256(payload);
+        if (Payloads.store(state, execution, payload)) _noteCompactRecord();
         emit WorkflowExecutionStarted(executionId, workflowId, msg.sender, payload);
 
         for (uint64 roots = workflow.rootMask; roots != 0; roots = roots.withoutLowest()) {
@@ -183,7 +203,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         Workflow storage workflow = _workflowOf(execution);
         _requireTriggerSource(workflow);
         _requireRunning(execution);
-        if (phase.status != PhaseStatus.CONDITIONAL_WAITING) revert PhaseNotWaiting(phase.status);
+        PhaseStatus status = _recordedStatus(execution, phaseIndex);
+        if (status != PhaseStatus.CONDITIONAL_WAITING) revert PhaseNotWaiting(status);
         PhaseConfig storage config = _config(workflow, phaseIndex);
         _requireNotExpired(_deadlineFrom(phase.startedAt, workflow, execution, config));
         if (data.length > MAX_TRIGGER_DATA_BYTES) revert TriggerDataTooLarge(MAX_TRIGGER_DATA_BYTES, data.length);
@@ -210,7 +231,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         uint256 gasAtEntry = gasleft();
         Execution storage execution = _execution(executionId);
         Phase storage phase = _phase(executionId, execution, phaseIndex);
-        if (phase.status != PhaseStatus.ACTIVE) revert PhaseNotActive(phase.status);
+        if (phase.status != PhaseStatus.ACTIVE) revert PhaseNotActive(_recordedStatus(execution, phaseIndex));
         _requireRunning(execution);
         Workflow storage workflow = _workflowOf(execution);
         PhaseConfig storage config = _config(workflow, phaseIndex);
@@ -236,7 +257,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
 
         phase.status = PhaseStatus.COMPLETED;
-        phase.store(result, resultHash, workflow.hashOnlyMask.has(phaseIndex));
+        if (phase.store(result, resultHash, workflow.hashOnlyMask.has(phaseIndex))) _noteCompactRecord();
         uint64 unblocked = _resolve(execution, workflow, phaseIndex);
         uint256[] memory weights;
         address[] memory signers;
@@ -260,7 +281,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
     function checkPhaseTimeout(bytes32 executionId, uint32 phaseIndex) external nonReentrant {
         Execution storage execution = _execution(executionId);
         Phase storage phase = _phase(executionId, execution, phaseIndex);
-        PhaseStatus status = phase.status;
+        PhaseStatus status = _recordedStatus(execution, phaseIndex);
         if (status != PhaseStatus.ACTIVE && status != PhaseStatus.CONDITIONAL_WAITING) revert PhaseNotActive(status);
         _requireRunning(execution);
         Workflow storage workflow = _workflowOf(execution);
@@ -340,7 +361,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
     }
 
     function _requireTriggerSource(Workflow storage workflow) private view {
-        if (hasRole(TRIGGER_SOURCE_ROLE, msg.sender)) return;
+        if (_callerHasRole(TRIGGER_SOURCE_ROLE)) return;
         if (!_contains(msg.sender, workflow.authorizedTriggers)) revert NotATriggerSource(msg.sender);
     }
 

@@ -2,6 +2,7 @@
 pragma solidity ^0.8.27;
 
 import {IWorkflowStateMachineTypes} from "./interfaces/IWorkflowStateMachine.sol";
+import {PackedBytes} from "./libraries/PackedBytes.sol";
 
 /// @title Storage layout of WorkflowStateMachine
 /// @notice All state is in one ERC-7201 namespace. An upgrade may append fields to these structs, but may use only
@@ -50,6 +51,7 @@ abstract contract WorkflowStateMachineStorage is IWorkflowStateMachineTypes {
 
     /// @dev The state of one phase in one execution. The PhaseResults library defines how the result is stored.
     /// Releases up to 0.3.0 stored the deadline in the bits of `smallResult`; it is now derived from `startedAt`.
+    /// A phase that is skipped before it starts has no record: see `_recordedStatus`.
     struct Phase {
         PhaseStatus status; //          8
         uint32 attempt; //             40
@@ -61,6 +63,7 @@ abstract contract WorkflowStateMachineStorage is IWorkflowStateMachineTypes {
         bytes32 inputsHash; // stored only if the inputs include trigger data
         bytes32 resultWord;
         bytes longResult;
+        PackedBytes.Value packedResult;
     }
 
     struct Execution {
@@ -76,10 +79,11 @@ abstract contract WorkflowStateMachineStorage is IWorkflowStateMachineTypes {
         uint64 deadline; // 128: unused, derived from the workflow instead
         uint64 fallbackMask; // 192: unused, read from the workflow instead
         bool paid; // 200: true if the fee went to `feeVault`, a vault without a number; 56 bits free
-        bytes32 payloadHash; // zero for short payloads, whose hash is recomputed
+        bytes32 payloadHash; // zero if recomputing the hash is cheaper
         bytes payload;
         mapping(uint32 phaseIndex => Phase) phases;
         address feeVault; //          160
+        PackedBytes.Value packedPayload; // the Payloads library defines how the payload is stored
     }
 
     /// @custom:storage-location erc7201:hourglass.storage.WorkflowStateMachine
@@ -98,9 +102,12 @@ abstract contract WorkflowStateMachineStorage is IWorkflowStateMachineTypes {
         uint8 feeVaultNumber; // 168: that vault's key in `feeVaults`; 0 once 255 vaults have been numbered
         uint8 feeVaultCount; //       176
         uint24 workflowCount; // 200: the number of workflows that have been executed
+        bool hasCompactRecords; // 208: true once a record exists that releases up to 0.9.0 would misread
         address ecdsaVerifier; // 160: the verifier for ECDSA operator sets; zero if not set
         mapping(uint24 number => bytes32) workflowIds;
         mapping(uint8 number => address) feeVaults;
+        mapping(uint24 workflowNumber => mapping(address initiator => mapping(uint256 position => uint256)))
+            sharedWords;
     }
 
     /// @dev Bit flags of PhaseConfig.flags.

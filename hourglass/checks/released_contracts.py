@@ -261,6 +261,8 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("WorkflowStateMachine", "f1ac5e8d"): (OLD_STATE_MACHINE,),
     # Safe to use. `workflow validate` names the phases that it skips late.
     Build("WorkflowStateMachine", "dbc3f360"): (),
+    # Safe to use. Payloads, long results and skips take more storage.
+    Build("WorkflowStateMachine", "e86bcb3c"): (),
 }
 """Every build that the package no longer deploys, by name and then by age. One without flaws is safe to use."""
 PROXY = "ERC1967Proxy"

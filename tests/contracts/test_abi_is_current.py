@@ -197,11 +197,11 @@ def test_no_two_entries_of_the_state_machines_abi_answer_to_one_selector(kind: s
 
 @pytest.mark.processes
 def test_the_half_that_answers_first_hides_nothing_of_the_other(compiled: ModuleType) -> None:
-    """A selector that both know is the same function of the same base: a role's, say."""
+    """A selector that both know is the same function of the same base: that of the pause flag, say."""
     first = _compiled(compiled, "WorkflowStateMachine", "WorkflowStateMachine")["methodIdentifiers"]
     behind = _compiled(compiled, "WorkflowRegistry", "WorkflowRegistry")["methodIdentifiers"]
     shared = {name for name in first if name in behind}
-    assert "hasRole(bytes32,address)" in shared
+    assert "paused()" in shared
     assert {first[name] for name in shared} == set(first.values()) & set(behind.values())
     interface = _compiled(compiled, "IWorkflowStateMachine", "IWorkflowStateMachine")["methodIdentifiers"]
     assert shared & set(interface) == set()

@@ -27,6 +27,8 @@ pytestmark = pytest.mark.processes
 
 WITHOUT_TEMPLATES, FIRST_LIBRARY = "570094b", "dbc3f360"
 FEED = "contracts/consumers/GuardedPriceFeed.sol"
+MACHINE_STORAGE = "WorkflowStateMachineStorage.sol"
+"""The file of the state machine's storage layout."""
 PRIVATE_STORAGE = "consumers/GuardedPriceFeed.sol GuardedPriceFeed Round"
 """A struct that 0.7.0 changed. Only private members have this type."""
 Projects = dict[str, dict[str, Path]]
@@ -112,6 +114,9 @@ def promises(node: dict[str, Any], scope: str) -> Iterator[str]:
         match member["nodeType"]:
             case "VariableDeclaration":
                 yield f"{name}: {types([member])}"
+            case "StructDefinition" if scope.startswith(MACHINE_STORAGE):
+                # An upgrade adds fields. test_storage_layout.py checks that no released field moves.
+                yield from (f"{name}: has {field['name']} {types([field])}" for field in member["members"])
             case "StructDefinition":
                 yield f"{name}: {[field['name'] for field in member['members']]} {types(member['members'])}"
             case "EnumDefinition":

@@ -59,8 +59,6 @@ RELEASES = {
 }
 ONLY_IN_SOAK = ("babd88a9", "f1ac5e8d")
 """CI runs one network per version, and these commits are 0.5.0 too. test_released_signers.py reads their journals."""
-WITH_CURRENT_MACHINE = (RELEASES["e86bcb3c"],)
-"""The releases whose state machine needs no upgrade."""
 PROGRAMS = {"hourglass": hourglass_program, "nats-server": find_nats_server}
 NODES = {
     "signer": "hourglass signer serve",
@@ -295,7 +293,7 @@ async def test_network_update_fails_no_running_execution(commit: str, tmp_path: 
             )
         await executions.start()
         upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
-        assert ("upgraded in block" in upgraded) == (commit not in WITH_CURRENT_MACHINE)
+        assert "upgraded in block" in upgraded
         await executions.run_next()
         ends = await asyncio.gather(*map(executions.ended, executions.started))
         await executions.read()

@@ -7,13 +7,22 @@ import {Test} from "./Test.sol";
 abstract contract EarlierReleases is Test {
     /// @dev An implementation, with a registry and conditions of its own.
     function release030() internal returns (address) {
-        address conditions = _created(_codeOf("TriggerConditions"));
-        address registry = _created(_codeOf("WorkflowRegistry"));
-        return _created(bytes.concat(_codeOf("WorkflowStateMachine"), abi.encode(registry, conditions)));
+        return _implementationOf("570094b", "570094b");
     }
 
-    function _codeOf(string memory name) private view returns (bytes memory) {
-        string memory path = string.concat("../hourglass/chain/released/570094b/", name, ".json");
+    /// @dev This release kept the registry of an earlier one.
+    function release090() internal returns (address) {
+        return _implementationOf("e86bcb3c", "dbc3f360");
+    }
+
+    function _implementationOf(string memory release, string memory registryRelease) private returns (address) {
+        address conditions = _created(_codeOf(release, "TriggerConditions"));
+        address registry = _created(_codeOf(registryRelease, "WorkflowRegistry"));
+        return _created(bytes.concat(_codeOf(release, "WorkflowStateMachine"), abi.encode(registry, conditions)));
+    }
+
+    function _codeOf(string memory release, string memory name) private view returns (bytes memory) {
+        string memory path = string.concat("../hourglass/chain/released/", release, "/", name, ".json");
         return vm.parseJsonBytes(vm.readFile(path), ".bytecode");
     }
 

@@ -322,7 +322,8 @@ contract EventSchedulesTest is Scheduling {
         // With what a transaction costs beside the call, and its calldata.
         uint256 used = gasBefore - gasleft() + schedule.TRANSACTION_GAS() + 2_840;
         uint256 paid = (aggregator.balance - before) / PRICE;
-        vm.assertTrue(paid <= used && paid > used * 98 / 100, "gas paid back");
+        // What the schedule cannot measure is a fixed amount, whatever the state machine takes.
+        vm.assertTrue(paid <= used && used - paid < 6_000, string.concat("unpaid gas: ", vm.toString(used - paid)));
         vm.expectRevert(abi.encodeWithSelector(EventSchedule.NothingOwed.selector, executionId));
         schedule.pay(executionId, 0);
     }
@@ -333,6 +334,7 @@ contract EventSchedulesTest is Scheduling {
         uint256 before = aggregator.balance;
         _startAs(aggregator, transferOf(5, 0));
         vm.assertTrue(aggregator.balance > before, "paid");
+        money.deal(address(schedule), 100_000 * PRICE);
         vm.prank(aggregator, aggregator);
         vm.expectPartialRevert(ScheduleAccount.DepositTooSmall.selector);
         schedule.start(transferOf(5, 1));

@@ -34,7 +34,7 @@ from hourglass.avs.history import LogCache
 from hourglass.avs.record import Record
 from hourglass.avs.slashing.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, SlasherTerms
 from hourglass.chain.client import EvmChain
-from hourglass.chain.contracts.builds import Build, builds_of
+from hourglass.chain.contracts.builds import Build, build_in_release, builds_of
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
 from hourglass.chain.contracts.own_verifiers import VerifierOrigin
 from hourglass.chain.contracts.upgrades import PARTS
@@ -50,8 +50,8 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, Opera
 from hourglass.workflow.reducers.basic import ALL_BPS
 
 PROXY = "ERC1967Proxy"
-FIRST_AVS_RELEASE = "dbc3f360"
-"""The release with the state machine 0.6.0, which `avs apply` deployed up to release 0.8.0."""
+EARLIER_MACHINES = ("e86bcb3c", "dbc3f360")
+"""The releases whose state machines `avs apply` has deployed, latest first: the versions 0.9.0 and 0.6.0."""
 MODULES = "vault_starts", "vault_recounts", "vault_payouts"
 """The roles of an `AtCostVault`'s modules, in the order of its `modules()`."""
 
@@ -195,14 +195,15 @@ async def _place_state_machine(site: AvsSite, avs: Address) -> None:
     def address_of(contract: Contract, *arguments: Any) -> str:
         return str(compute_create2_address(contract.encode_creation_code(*arguments), site.salt))
 
-    parts = [address_of(Build(name, FIRST_AVS_RELEASE).contract) for name in PARTS]
-    released = address_of(Build(MACHINE, FIRST_AVS_RELEASE).contract, *parts)
-    earlier = Address.parse(address_of(load_contract(PROXY), released, initialize))
-    # Anyone can deploy the earlier build, but only the owner can set its aggregators.
-    aggregators = await site.read(MACHINE, earlier, "aggregators", default=[site.timelock])
-    if list(aggregators) != [site.timelock]:
-        site.addresses["state_machine"] = earlier
-        return
+    for release in EARLIER_MACHINES:
+        parts = [address_of(build_in_release(name, release).contract) for name in PARTS]
+        released = address_of(Build(MACHINE, release).contract, *parts)
+        earlier = Address.parse(address_of(load_contract(PROXY), released, initialize))
+        # Anyone can deploy an earlier build, but only the owner can set its aggregators.
+        aggregators = await site.read(MACHINE, earlier, "aggregators", default=[site.timelock])
+        if list(aggregators) != [site.timelock]:
+            site.addresses["state_machine"] = earlier
+            return
     registry = site.place("registry", "WorkflowRegistry")
     conditions = site.place("trigger_conditions", "TriggerConditions")
     site.place(

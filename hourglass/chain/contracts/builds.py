@@ -70,6 +70,13 @@ def builds_of(name: str) -> tuple[Build, ...]:
     return released if released and released[-1].is_current else (*released, Build(name, None))
 
 
+def build_in_release(name: str, release: str) -> Build:
+    """Return the build of a contract that a release deployed, which may be that of an earlier release."""
+    builds = released_builds()
+    last = max(position for position, build in enumerate(builds) if build.release == release)
+    return next(build for build in reversed(builds[: last + 1]) if build.name == name)
+
+
 def _bundled_names() -> list[str]:
     return sorted(file.name.removesuffix(".json") for file in PACKAGE.joinpath("abi").iterdir())
 

@@ -22,7 +22,7 @@ IMPLEMENTATION_SLOT = int.from_bytes(keccak(b"eip1967.proxy.implementation"), "b
 MACHINE, PARTS = "WorkflowStateMachine", ("WorkflowRegistry", "TriggerConditions")
 """Names of the implementation contract and of the helper contracts that it calls."""
 TRUE = (1).to_bytes(WORD_BYTES, "big")
-VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.9.0")
+VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.9.0", "0.10.0")
 """All released contract versions. Upgrading to a later version is always compatible with existing storage, but
 downgrading may not be.
 """

@@ -379,7 +379,8 @@ def gas(
     results, deliveries, actions and each operator table's payout. One day's feed updates count 30 times. These months
     run on an AVS's own verifier, whose refreshes are listed separately. A refresh is also measured for 5, 25 and 100
     operators on both curves. The gas after the Amsterdam fork is calculated from the new storage. The keeper also runs
-    on real nodes, which shows the blocks from a tick to its effect.
+    on real nodes, which shows the blocks from a tick to its effect. The depeg guard's two rows add up the transactions
+    that real nodes send for a false alarm and for a pause, with fees.
 
     The last two tables show what each party has gained or paid after the month, under the fees of `hourglass avs init
     --networks mainnet`: at --gas-price, and at base fees from 0.05 to 100 gwei. Earnings that are still too
@@ -392,6 +393,7 @@ def gas(
     months = []
     by_base_fee = []
     if contracts is None:
+        rows += _run_benchmark("Playing the depeg guard's events", _import_benchmark("guard_gas").measure())
         monthly = _import_benchmark("monthly_gas")
         price_wei = round(gas_price * 10**9)
         refreshes = _run_benchmark(

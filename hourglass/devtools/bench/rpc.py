@@ -17,7 +17,9 @@ from unittest.mock import patch
 from urllib.parse import urlsplit
 
 from agent import node as agent_node
+from agent.conditions.event_search import WatchedChains
 from agent.config import AgentConfig
+from agent.egress.egress import Egress
 from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.self_check.watch import run_self_checks
@@ -46,6 +48,7 @@ from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.devtools.bench.template_service import DEPOSIT_WEI, FEES, create_schedule
+from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
@@ -305,7 +308,7 @@ async def _measure_monitors(count: int, seconds: int) -> dict[str, Any]:
                     workflows.append(await _deploy_monitor(project, payer, deployed.deliveries))
             print_note("Counting the aggregator's requests …")
             await anvil.request("evm_setBlockGasLimit", hex(BLOCK_GAS))
-            nodes = _Nodes(anvil, chain, settings, aggregator, [operator], workflows)
+            nodes = VirtualNodes(anvil, chain, settings, aggregator, [operator], workflows)
             return await nodes.simulate(partial(nodes.count_requests, seconds))
 
 
@@ -318,7 +321,7 @@ async def measure_keeper(hours: int, every_s: int = UPKEEP_S) -> list[dict[str, 
             anvil, aggregator = service.anvil, service.aggregators[0]
             settings = service.deployment.settings(anvil.rpc_url, anvil.chain_id)
             operators = anvil.accounts[-len(KEYS) :]
-            nodes = _Nodes(anvil, service.chain, settings, aggregator, operators, [service.workflow])
+            nodes = VirtualNodes(anvil, service.chain, settings, aggregator, operators, [service.workflow])
             count = partial(nodes.count_upkeeps, service.contracts["Target"], hours * HOUR_S, every_s)
             return await nodes.simulate(count)
 
@@ -355,8 +358,8 @@ class _BlockingEndpoint:
 
 
 @dataclass(slots=True)
-class _Nodes:
-    """An aggregator and the operators' agents."""
+class VirtualNodes:
+    """An aggregator and the operators' agents, on virtual time and a local chain."""
 
     anvil: Anvil
     chain: EvmChain
@@ -364,10 +367,13 @@ class _Nodes:
     aggregator: Account
     operators: Sequence[Account]
     workflows: Sequence[Workflow]
+    open_egress: Callable[[], Egress] | None = None
+    """Creates the object that performs one agent's `ctx.http` requests."""
     connection: HTTPConnection = field(init=False)
     epoch: int = field(init=False)
 
     async def simulate(self, count: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        """Run `count` on virtual time, and return its result."""
         await self.anvil.set_automine(False)
         self.epoch = (await self.chain.head()).timestamp
         self.connection = HTTPConnection(urlsplit(self.anvil.rpc_url).netloc, timeout=TIMEOUT_S)
@@ -375,9 +381,10 @@ class _Nodes:
             return await asyncio.to_thread(run_simulated, count, 0)
 
     @asynccontextmanager
-    async def _run(
+    async def run(
         self, endpoint: _BlockingEndpoint, agent: _BlockingEndpoint
     ) -> AsyncIterator[list[aggregator_node.AggregatorNode]]:
+        """Mine blocks and run the nodes. The aggregator uses `endpoint`, and the first agent uses `agent`."""
         hub, ready = MemoryHub(), list[aggregator_node.AggregatorNode]()
         config, chain = aggregator_settings(self.settings), replace(self.chain, rpc=endpoint)
         contracts, extensions = await open_contracts(config, chain)
@@ -385,7 +392,7 @@ class _Nodes:
             config, chain, MemoryBus(hub), self.aggregator, ready.append, contracts, extensions=extensions
         )
         agents = [
-            self._run_agent(hub, at, self._connect() if at else agent) for at in range(len(self.operators))
+            self._run_agent(hub, at, self.connect() if at else agent) for at in range(len(self.operators))
         ]
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(job) for job in (self._mine(), serving, *agents)]
@@ -394,11 +401,12 @@ class _Nodes:
                 task.cancel()
 
     async def count_upkeeps(self, target: Address, seconds: int, every_s: int) -> list[dict[str, Any]]:
-        endpoints = {node: self._connect(ROUND_TRIP_S) for node in ("aggregator", "agent")}
-        user, delays, due = self._connect(), list[int](), seconds // every_s
+        """Make an upkeep due at each interval, and return a row of requests for each kind of node."""
+        endpoints = {node: self.connect(ROUND_TRIP_S) for node in ("aggregator", "agent")}
+        user, delays, due = self.connect(), list[int](), seconds // every_s
         call = {"from": str(self.anvil.accounts[2].address), "to": str(target), "gas": hex(10**6)}
         count_closed = partial(user.request, "eth_call", call | {"data": CLOSED_COUNT}, "latest")
-        async with self._run(*endpoints.values()):
+        async with self.run(*endpoints.values()):
             await asyncio.sleep(KEEPER_WARM_UP_S + 1)
             before = {node: endpoint.requests for node, endpoint in endpoints.items()}
             for _ in range(due):
@@ -415,8 +423,9 @@ class _Nodes:
         ]
 
     async def count_requests(self, seconds: int) -> dict[str, Any]:
+        """Return a row with the aggregator's requests while the monitors are quiet."""
         with patch.object(forecasts, "MAX_AGE_S", inf):
-            async with self._run(endpoint := self._connect(), self._connect()) as ready:
+            async with self.run(endpoint := self.connect(), self.connect()) as ready:
                 await asyncio.sleep(_warm_up_s(len(self.workflows)))
                 before, sent = endpoint.requests, await self._count_transactions()
                 await asyncio.sleep(seconds)
@@ -436,11 +445,12 @@ class _Nodes:
             "per_monitor": per_day // len(self.workflows),
         }
 
-    def _connect(self, round_trip_s: float = 0.0) -> _BlockingEndpoint:
+    def connect(self, round_trip_s: float = 0.0) -> _BlockingEndpoint:
+        """Return an RPC client for use on virtual time."""
         return _BlockingEndpoint(self.chain.rpc.url, self.connection, round_trip_s)
 
     async def _count_forecast_requests(self) -> int:
-        endpoint = self._connect()
+        endpoint = self.connect()
         schedules = EvmSchedules(replace(self.chain, rpc=endpoint), Address.parse(self.settings["schedules"]))
         overview, *_ = await schedules.list_served_schedules(for_events=False)
         await schedules.read_funding(overview)  # A running node has cached the definition already.
@@ -450,12 +460,13 @@ class _Nodes:
 
     async def _count_transactions(self) -> int:
         account = str(self.aggregator.address)
-        return int(await self._connect().request("eth_getTransactionCount", account, "latest"), 16)
+        return int(await self.connect().request("eth_getTransactionCount", account, "latest"), 16)
 
     async def _mine(self) -> None:
         while True:
             await asyncio.sleep(BLOCK_S)
-            await self._connect().request("evm_mine", self.epoch + round(loop_time()))
+            await self.connect().request("evm_setNextBlockTimestamp", self.epoch + round(loop_time()))
+            await self.connect().request("evm_mine")
 
     async def _run_agent(self, hub: MemoryHub, index: int, endpoint: _BlockingEndpoint) -> None:
         operator_set = OperatorSetId(LOCAL_AVS, SET)
@@ -467,7 +478,11 @@ class _Nodes:
         signer = Signer(MemoryJournal(), keys)
         signer.record_heartbeat((await chain.head()).timestamp)
         served = {definition_hash(workflow.compile()): workflow for workflow in self.workflows}
-        handlers = Handlers(DirectPerformer(served), config.handler_timeout_s)
+        egress = self.open_egress() if self.open_egress else None
+        handlers = Handlers(DirectPerformer(served, egress=egress), config.handler_timeout_s)
         contracts, _ = await open_contracts(aggregator_settings(self.settings), chain)
-        connections = Connections(chain, MemoryBus(hub), signer, handlers, initiators=contracts.initiators)
+        watched = WatchedChains(await open_deliveries(chain, config.chain))
+        connections = Connections(
+            chain, MemoryBus(hub), signer, handlers, None, watched, contracts.initiators
+        )
         await agent_node.run(config, connections, partial(_self_check, chain, config))

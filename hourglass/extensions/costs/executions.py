@@ -40,7 +40,10 @@ MONTH_S = MONTH_DAYS * DAY_S
 SCHEDULED_START = GasCost(185_000, 2)
 """A start on a network without fees."""
 EVENT_START = GasCost(805_000, 25)
-"""A sponsored schedule's first start for an event with 288 bytes of topics and data. The slots are an estimate."""
+"""A sponsored schedule's first start for an event with 288 bytes of topics and data. The slots are an estimate.
+
+The figure holds for every state machine. From version 0.10.0, such a start takes 695,000 gas, and later ones far less.
+"""
 PAID_START = GasCost(365_000, 6)
 """A start that pays the fee vault for its phases and one stream. Without a stream, it takes a little less."""
 FIRST_SETTLEMENT = GasCost(535_000, 5)

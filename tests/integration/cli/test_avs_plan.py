@@ -17,10 +17,15 @@ from hourglass.avs.config import NATIVE_ETHER
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, TIMELOCK
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.avs.planning.changes import AvsStep, Change, Note
+from hourglass.avs.planning.discovery import open_deployment
 from hourglass.avs.planning.probes import LEAVES, probe_strategy
+from hourglass.avs.record import Record
 from hourglass.avs.steps import eigenlayer, mistakes
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
+from hourglass.cli.avs.files import load_avs
 from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.rehearsal import Rehearsal
@@ -243,3 +248,33 @@ async def test_a_safe_that_exists_on_one_chain_is_flagged_and_gets_no_timelock_o
     launch.edit(chains=[launch.settings()["chains"][0] | {"contracts": {"timelock": str(timelock)}}])
     with pytest.raises(ConfigError, match="would lock the timelock"):
         await launch.plan()
+
+
+async def test_without_its_lock_an_avs_keeps_the_state_machine_of_0_9_0(launch: Launch) -> None:
+    async def find_machine() -> Address:
+        async with open_deployment(load_avs(launch.file)[0], Record()) as deployment:
+            return Address.parse(str(deployment.source.addresses["state_machine"]))
+
+    async def send(sender: Address, to: Address, data: bytes) -> None:
+        await launch.source.fund(sender, 10**18)
+        await launch.source.request("anvil_impersonateAccount", str(sender))
+        await transact(launch.source.rpc, {"from": str(sender), "to": str(to), "data": "0x" + data.hex()})
+
+    async def create(build: Build, *arguments: Any) -> str:
+        code = build.contract.encode_creation_code(*arguments)
+        await send(launch.account("owner").address, FACTORY, site.salt + code)
+        return str(compute_create2_address(code, site.salt))
+
+    async with launch.open() as deployment:
+        site, machine = deployment.source, load_contract("WorkflowStateMachine")
+    settings = str(site.timelock), str(site.verifier("bn254")), str(deployment.avs), [str(site.timelock)]
+    current = await find_machine()
+    registry = await create(Build("WorkflowRegistry", "dbc3f360"))
+    conditions = await create(Build("TriggerConditions", "e86bcb3c"))
+    implementation = await create(Build("WorkflowStateMachine", "e86bcb3c"), registry, conditions)
+    initialize = machine.encode_call("initialize", *settings)
+    released = Address.parse(await create(Build("ERC1967Proxy", None), implementation, initialize))
+    assert await find_machine() == current != released, "anyone can deploy the earlier build"
+
+    await send(site.timelock, released, machine.encode_call("setAggregators", [launch.address("owner")]))
+    assert await find_machine() == released

@@ -91,7 +91,8 @@ async def test_running_execution_continues_after_an_upgrade_and_rollback_steps_a
         assert await it.run() == Exit.USAGE
         assert await it.version() == version
         late = await check_skips(evm(it.world), FOLLOWER)
-        assert [(each.phase, each.severity.value) for each in late] == [(1, "warning"), (2, "error")]
+        findings = [(finding.phase, finding.severity.value) for finding in late]
+        assert findings == ([] if version == "0.9.0" else [(1, "warning"), (2, "error")])
 
         told = await it.run("--yes")
         assert await check_skips(evm(it.world), FOLLOWER) == []
@@ -107,22 +108,32 @@ async def test_running_execution_continues_after_an_upgrade_and_rollback_steps_a
         again = await it.run("--yes")
         assert again["way back"] == told["way back"]
         assert "transaction" not in again
-        if version != "0.3.0":
-            back = await it.run("--to", str(it.code), "--yes")
-            assert str(it.code) in back["implementation then"]
-        else:
-            with pytest.raises(ConfigError, match="would misread"):
-                await it.run("--to", str(it.code), "--yes")
+        with pytest.raises(ConfigError, match="would misread"):
+            await it.run("--to", str(it.code), "--yes")
 
 
-async def test_the_way_back_to_an_older_version_is_open_until_something_is_stored(
+async def test_a_rollback_between_versions_with_the_same_storage_layout_stays_open(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with released(shared_chain, tmp_path, "0.3.0") as it:
+    async with shared_chain.as_deployed() as (anvil, deployed):
+        earlier = await released_machines.put_behind_proxy(anvil, deployed, "0.6.0")
+        later = await released_machines.put_behind_proxy(anvil, deployed, "0.9.0")
+        async with open_anvil_chain(anvil, deployed) as world:
+            machine = Released(anvil, world, tmp_path, later)
+            await world.register_and_execute(TWO_PHASES)
+            await machine.run("--to", str(earlier), "--yes")
+            assert await machine.version() == "0.6.0"
+
+
+@pytest.mark.parametrize("version", ["0.3.0", "0.9.0"])
+async def test_the_way_back_to_an_older_version_is_open_until_something_is_stored(
+    version: str, shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with released(shared_chain, tmp_path, version) as it:
         running = await it.world.register_and_execute(TWO_PHASES)
         await it.run("--yes")
         await it.run("--to", str(it.code), "--yes")
-        assert await it.version() == "0.3.0"
+        assert await it.version() == version
         await it.world.send(await it.world.build_result_submission(running, FIRST, b"agreed"))
 
 

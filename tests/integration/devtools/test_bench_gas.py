@@ -14,7 +14,7 @@ from hourglass.chain.tables.handing_over import estimate_handover_gas
 from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
-from hourglass.devtools.bench import own_tables
+from hourglass.devtools.bench import guard_gas, own_tables
 from hourglass.devtools.bench.gas import count_new_slots, measure
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_absence, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
@@ -61,6 +61,16 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
     for consumer in ("a bare consumer", "PriceFeed", "FixedCall", "WorkflowStarter"):
         later, first = (measured[f"deliver, to {consumer}{which}"] for which in ("", ", first of 256"))
         assert first["new slots"] > later["new slots"]
+
+
+@pytest.mark.processes
+async def test_the_depeg_guard_stores_its_event_in_two_slots_and_no_skip() -> None:
+    false_alarm, pause = await guard_gas.measure(repeats=1)
+    # Beside the event: the execution, its escrow, the schedule's mark, each started phase, and the call's hash.
+    assert (false_alarm["new slots"], pause["new slots"]) == (2 + 4, 2 + 7)
+    # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
+    assert false_alarm["gas"] <= 810_000 * 1.1
+    assert 2 * false_alarm["gas"] * 0.9 < pause["gas"] <= 1_720_000 * 1.1
 
 
 @pytest.mark.processes

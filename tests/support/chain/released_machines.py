@@ -6,7 +6,13 @@ from hourglass.localnet.deployment import SETUP_GAS, Deployment, DeploymentScrip
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
-RELEASES = {"0.3.0": "570094b", "0.4.0": "babd88a9", "0.5.0": "f1ac5e8d", "0.6.0": "dbc3f360"}
+RELEASES = {
+    "0.3.0": "570094b",
+    "0.4.0": "babd88a9",
+    "0.5.0": "f1ac5e8d",
+    "0.6.0": "dbc3f360",
+    "0.9.0": "e86bcb3c",
+}
 """The release of each `version()` of the state machine, oldest first."""
 VERSIONS = tuple(RELEASES)
 GAS = 12_000_000
