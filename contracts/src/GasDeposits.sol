@@ -32,8 +32,8 @@ interface IReimbursedTarget {
 /// A sponsor can reserve part of its balance for a feed's urgent updates, which those limits must not keep out, or for
 /// a forwarder's actions, which the sponsor's other services must not keep out.
 /// @dev Invariants: the contract holds the sum of all balances. On one UTC day, a sponsor pays at most its limit for
-/// all targets together, plus each target's reserve for that target. Every function that changes state is
-/// `nonReentrant`, so a target cannot change a sponsor's terms during a call, and no gas is measured twice.
+/// all targets together, plus each target's reserve for that target. Every function that changes state, except
+/// `deposit`, is `nonReentrant`, so a target cannot change a sponsor's terms during a call, and no gas is measured twice.
 contract GasDeposits is ReentrancyGuardTransient {
     // ── Errors and events ────────────────────────────────────────────────────────────────────────────
 
@@ -98,6 +98,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     uint256 private constant OVERHEAD_GAS_AFTER_FORK = 3_050;
     /// @dev Changing a warm storage slot costs less than this before the fork, and more after it.
     uint256 private constant FORKED_WRITE_GAS = 7_000;
+    /// @dev On either fork, changing a slot costs less than this only if the transaction has changed it before.
+    uint256 private constant FIRST_WRITE_GAS = 2_900;
     uint256 private constant ETHEREUM = 1;
     uint256 private constant LOCAL_CHAIN = 31_337;
     /// @dev A transaction with a higher gas limit pays for new storage from the excess, which `gasleft` omits (EIP-8037).
@@ -174,7 +176,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     // ── Sponsors ─────────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Adds the ether sent to the sponsor's balance. Anyone may fund a sponsor; only the sponsor can withdraw.
-    function deposit(address sponsor) external payable nonReentrant {
+    /// @dev A paid action may call this function. It only raises a balance, and payments read balances after the action.
+    function deposit(address sponsor) external payable {
         if (sponsor == address(0) || sponsor == address(this)) revert CannotReceive(sponsor);
         _deposit(sponsor);
     }
@@ -630,10 +633,11 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     /// @dev The price of a write reveals Ethereum's fork. A rollup may adopt the fork's changes one by one, so there the
-    /// price says nothing about the intrinsic gas.
+    /// price says nothing about the intrinsic gas. Nor does the price of a second write, after an action's deposit.
     function _overheadGas(uint256 writeGas) private view returns (uint256) {
         if (!_isEthereum()) return LEAST_OVERHEAD_GAS;
-        return writeGas < FORKED_WRITE_GAS ? OVERHEAD_GAS_BEFORE_FORK : OVERHEAD_GAS_AFTER_FORK;
+        bool isBeforeFork = writeGas >= FIRST_WRITE_GAS && writeGas < FORKED_WRITE_GAS;
+        return isBeforeFork ? OVERHEAD_GAS_BEFORE_FORK : OVERHEAD_GAS_AFTER_FORK;
     }
 
     function _isEthereum() private view returns (bool) {

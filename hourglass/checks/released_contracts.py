@@ -108,6 +108,9 @@ COPIED_AGGREGATORS = Flaw(
     "service can also spend the daily limit that another's emergency call needs.",
     MOVE_DEPOSIT,
 )
+NO_TOP_UPS = Flaw(
+    "A keeper's action that tops up a gas deposit reverts if a gas deposit pays for it.", MOVE_DEPOSIT
+)
 PADDED_SETTLEMENTS = Flaw(
     "A listed aggregator can pad its settlements, and a stream's payer pays for that up to the gas allowance.",
     MOVE_VAULT,
@@ -125,6 +128,19 @@ NO_OVERDRAFT = Flaw(
     REPLACE_VAULT,
 )
 REBATES_AS_CASH = Flaw("A recount refunds as cash the fees that forfeited shares had paid.", REPLACE_VAULT)
+UNBOUNDED_BALANCES = Flaw(
+    "The AVS's owner can take a whole balance in one day, whatever its budget.", MOVE_VAULT
+)
+INSOLVENCY = Flaw(
+    "A hostile upgrade of the state machine can make the vault insolvent, and take even the balances that have no "
+    "budget.",
+    MOVE_VAULT,
+)
+ERASED_REIMBURSEMENTS = Flaw(
+    "A consumer can erase the reimbursement of its delivery or pose as a renewal account, and anyone can erase the "
+    "reimbursement of a recount. Once the vault is replaced, its forfeited shares are lost.",
+    MOVE_VAULT,
+)
 MOMENTARY_LOAD = Flaw(
     "Anyone can raise all prices by starting executions and cancelling them at once.",
     "Replace the fee vault, then run `hourglass deploy load-pricer`: the manual's page upgrade#move-to-a-new-vault.",
@@ -181,7 +197,13 @@ OLD_PRICE = "After a move beyond its bounds, the feed serves the price from befo
 OLD_PRICE_AND_TABLE = f"{OLD_PRICE} After a guard's resume, ejected operators can set any price."
 
 REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
-    Build("AtCostVault", "4362441f"): (NO_OVERDRAFT, REBATES_AS_CASH),
+    Build("AtCostVault", "4362441f"): (
+        NO_OVERDRAFT,
+        REBATES_AS_CASH,
+        UNBOUNDED_BALANCES,
+        ERASED_REIMBURSEMENTS,
+    ),
+    Build("AtCostVault", "e86bcb3c"): (INSOLVENCY, UNBOUNDED_BALANCES, ERASED_REIMBURSEMENTS),
     Build("Deliveries", "babd88a9"): (UNCHECKED_STARTERS,),
     Build("Deliveries", "f1ac5e8d"): (),
     Build("EquivocationJudge", "570094b"): (ONE_ROUND_JUDGE,),
@@ -198,9 +220,16 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("FixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("Freezer", "babd88a9"): (OLD_RESULTS,),
     Build("Freezer", "f1ac5e8d"): (),
-    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS, NO_RESERVE, MISMEASURED_RELAYS, COPIED_AGGREGATORS),
-    Build("GasDeposits", "2766dd98"): (NO_RESERVE, MISMEASURED_RELAYS, COPIED_AGGREGATORS),
-    Build("GasDeposits", "4362441f"): (COPIED_AGGREGATORS,),
+    Build("GasDeposits", "dbc3f360"): (
+        PADDED_RELAYS,
+        NO_RESERVE,
+        MISMEASURED_RELAYS,
+        COPIED_AGGREGATORS,
+        NO_TOP_UPS,
+    ),
+    Build("GasDeposits", "2766dd98"): (NO_RESERVE, MISMEASURED_RELAYS, COPIED_AGGREGATORS, NO_TOP_UPS),
+    Build("GasDeposits", "4362441f"): (COPIED_AGGREGATORS, NO_TOP_UPS),
+    Build("GasDeposits", "e86bcb3c"): (NO_TOP_UPS,),
     Build("Governor", "babd88a9"): (OLD_RESULTS,),
     Build("Governor", "f1ac5e8d"): (),
     Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED), UNCHECKED_MEANING),
@@ -249,8 +278,11 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("TrustPolicy", "dbc3f360"): (),
     Build("TrustPolicy", "2766dd98"): (),
     # A module is replaced with its vault, under which its flaws are listed.
+    Build("VaultPayouts", "4362441f"): (),
     Build("VaultRecounts", "4362441f"): (),
+    Build("VaultRecounts", "e86bcb3c"): (),
     Build("VaultStarts", "4362441f"): (),
+    Build("VaultStarts", "e86bcb3c"): (),
     Build("WorkflowRegistry", "570094b"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "babd88a9"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "f1ac5e8d"): (OLD_STATE_MACHINE,),

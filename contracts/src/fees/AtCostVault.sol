@@ -21,8 +21,8 @@ contract AtCostVault is VaultBalances {
     /// @notice The gas for which the aggregators are paid as a group, for each result and at the base fee. It makes up
     /// for the gas that no contract can measure. No sender can raise it.
     uint256 public constant MARGIN_GAS = 200_000;
-    /// @notice The most that a day can cost an account, in daily budgets. Beyond the first, the balance pays only to
-    /// finish and deliver what has started, and for the starts of schedules that have spent little.
+    /// @notice The most by which a balance can fall in a UTC day, in daily budgets. Beyond the first, the balance pays
+    /// only for locks, to finish and deliver what has started, and for the starts of schedules that have spent little.
     uint256 public constant MAX_BUDGETS_PER_DAY = DAY_BUDGETS;
 
     /// @dev The state machine adds intrinsic gas and calldata to every result, but a transaction pays them once.
@@ -49,15 +49,12 @@ contract AtCostVault is VaultBalances {
         revert UnexpectedValue(msg.value);
     }
 
-    fallback() external payable {
-        address module = _moduleOf(msg.sig);
+    /// @dev The modules' functions need no `staysSolvent` of their own, because they all run here.
+    fallback(bytes calldata data) external payable staysSolvent returns (bytes memory) {
+        (bool success, bytes memory response) = _moduleOf(msg.sig).delegatecall(data);
+        if (success) return response;
         assembly ("memory-safe") {
-            let data := mload(0x40)
-            calldatacopy(data, 0, calldatasize())
-            let success := delegatecall(gas(), module, data, calldatasize(), 0, 0)
-            returndatacopy(data, 0, returndatasize())
-            if iszero(success) { revert(data, returndatasize()) }
-            return(data, returndatasize())
+            revert(add(response, 0x20), mload(response))
         }
     }
 
@@ -66,7 +63,7 @@ contract AtCostVault is VaultBalances {
     // therefore not `nonReentrant`.
 
     /// @notice Collects the fee for registering a workflow. Only the state machine may call this function.
-    function chargeWorkflow(address creator) external payable onlyMachine {
+    function chargeWorkflow(address creator) external payable onlyMachine staysSolvent {
         uint256 fee = _current().workflowFee;
         if (msg.value < fee) revert FeeNotPaid(fee, msg.value);
         _credit(creator, msg.value - fee);
@@ -76,7 +73,11 @@ contract AtCostVault is VaultBalances {
     }
 
     /// @notice Pays for a phase's result under a BN254 table. Only the state machine may call this function.
-    function settle(bytes32 executionId, uint32 phaseIndex, Settlement calldata settlement) external onlyMachine {
+    function settle(bytes32 executionId, uint32 phaseIndex, Settlement calldata settlement)
+        external
+        onlyMachine
+        staysSolvent
+    {
         uint256 gasAtEntry = gasleft();
         Table memory table = _tableOf(settlement, Types.CurveType.BN254);
         if (settlement.nonSignerIndices.length != 0) {
@@ -91,7 +92,7 @@ contract AtCostVault is VaultBalances {
         uint32 phaseIndex,
         Settlement calldata settlement,
         address[] calldata signers
-    ) external onlyMachine {
+    ) external onlyMachine staysSolvent {
         uint256 gasAtEntry = gasleft();
         emit PhaseSigned(executionId, phaseIndex, signers);
         _settle(executionId, phaseIndex, _tableOf(settlement, Types.CurveType.ECDSA), settlement, gasAtEntry);
@@ -99,7 +100,7 @@ contract AtCostVault is VaultBalances {
 
     /// @notice Returns what an execution has not used, or holds it if a stream's ticks must still be counted. Only the
     /// state machine may call this function.
-    function close(bytes32 executionId) external onlyMachine {
+    function close(bytes32 executionId) external onlyMachine staysSolvent {
         Escrow storage escrow = _requireEscrow(executionId);
         if (escrow.flags & ENDED != 0) return;
         _end(executionId, escrow);
@@ -115,7 +116,7 @@ contract AtCostVault is VaultBalances {
         (amount, maxGasPrice) = (escrow.gas, _terms[escrow.termsId].maxGasPrice);
         if (escrow.payerId == 0) return (amount, maxGasPrice);
         address payer = _payers[escrow.payerId];
-        amount += Math.min(_accounts[payer].balance, Math.saturatingSub(_limitToFinish(payer), amount));
+        amount += Math.min(_debitable(payer), Math.saturatingSub(_limitToFinish(payer), amount));
     }
 
     /// @notice Returns what an execution has locked, in the form that all fee vaults share. All fields are zero if the
@@ -180,9 +181,10 @@ contract AtCostVault is VaultBalances {
         if (isLast && (escrow.streams != 0 || escrow.flags & HELD != 0)) _end(executionId, escrow);
         uint256 margin = 0;
         if (settlement.submitter != address(0)) {
-            _gasPaidBack += gasAtEntry - gasleft();
-            gas += _takeGas(escrow, _costSince(gasAtEntry, _terms[escrow.termsId]));
-            margin = _chargeMargin(escrow, _pools[key]);
+            if (settlement.submitter == tx.origin) _gasPaidBack += gasAtEntry - gasleft();
+            uint256 ownGas;
+            (ownGas, margin) = _chargeOwnGasAndMargin(escrow, _pools[key], gasAtEntry);
+            gas += ownGas;
             _give(settlement.submitter, gas);
         }
         emit ResultPaid(executionId, phaseIndex, key, fees, gas, margin);
@@ -193,19 +195,29 @@ contract AtCostVault is VaultBalances {
         address submitter = settlement.submitter;
         if (_activeOn[submitter] + ACTIVITY_STEP_DAYS <= _today()) _activeOn[submitter] = _today();
         uint256 gasUsed = Math.min(settlement.gasUsed, type(uint64).max);
-        if (_gasPaidBack != 0) {
+        if (_isIntrinsicGasPaid) {
             bool isBatch = submitter == tx.origin && submitter.code.length == 0;
             gasUsed = Math.saturatingSub(gasUsed, REPEATED_GAS - (isBatch ? BATCHED_CALLDATA_GAS : 0));
         }
-        _gasPaidBack += gasUsed;
+        _isIntrinsicGasPaid = true;
+        if (submitter == tx.origin) _gasPaidBack += gasUsed;
         return gasUsed * GasPrices.refunded(_terms[escrow.termsId].maxGasPrice);
     }
 
-    function _chargeMargin(Escrow storage escrow, Pool storage pool) private returns (uint256 margin) {
-        if (escrow.flags & RENEWAL != 0) return 0;
-        margin = MARGIN_GAS * Math.min(block.basefee, _terms[escrow.termsId].maxGasPrice);
-        margin = _takeGas(escrow, Math.min(margin, _roomIn(pool)));
-        pool.aggregators += uint72(margin);
+    /// @dev Takes both amounts at once, which saves a round of writes.
+    function _chargeOwnGasAndMargin(Escrow storage escrow, Pool storage pool, uint256 gasAtEntry)
+        private
+        returns (uint256 ownGas, uint256 margin)
+    {
+        Terms storage terms = _terms[escrow.termsId];
+        ownGas = _costSince(gasAtEntry, terms);
+        if (escrow.flags & RENEWAL == 0) {
+            margin = Math.min(MARGIN_GAS * Math.min(block.basefee, terms.maxGasPrice), _roomIn(pool));
+        }
+        uint256 taken = _takeGas(escrow, ownGas + margin);
+        ownGas = Math.min(ownGas, taken);
+        margin = taken - ownGas;
+        _setEarnings(pool, pool.operators, pool.aggregators + margin, pool.protocol);
     }
 
     /// @dev Charges the phase fee, and a stream's ticks that were due.

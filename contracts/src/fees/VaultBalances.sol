@@ -11,7 +11,7 @@ import {VaultLedger} from "./VaultLedger.sol";
 
 /// @title Balances, daily budgets and allowances of AtCostVault
 /// @notice An account's balance pays for its own starts and for the contracts that it sponsors. Only money that is spent
-/// counts against its budget, and what an execution locks does not.
+/// counts against its budget. What an execution locks counts only against the three budgets of VaultFunds.
 abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     /// @dev An upper bound on the gas that `payGas` adds to a measured call.
     uint256 private constant MOST_PAYMENT_GAS = 200_000;
@@ -19,30 +19,26 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     // ── Payers ───────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IFeeCredits
-    function deposit() external payable {
+    function deposit() external payable staysSolvent {
         _deposit(msg.sender);
     }
 
     /// @inheritdoc IFeeCredits
-    function depositTo(address account) external payable {
+    function depositTo(address account) external payable staysSolvent {
         if (account == address(0) || account == address(this)) revert InvalidRecipient(account);
         _deposit(account);
     }
 
     /// @notice Sets the caller's daily budget, and adds the ether sent to its balance. The budget applies per UTC day.
     /// Zero stops the caller's sponsored contracts, and its starts that send no ether.
-    function setBudget(uint80 perDay) public payable {
-        Account storage account = _accounts[msg.sender];
-        if (account.id == 0) _payers[account.id = ++_shared.lastPayerId] = msg.sender;
-        _budgets[msg.sender].perDay = perDay;
-        emit BudgetSet(msg.sender, perDay);
-        _deposit(msg.sender);
+    function setBudget(uint80 perDay) external payable staysSolvent {
+        _setBudget(perDay);
     }
 
     /// @notice Records one project's part of the caller's daily budget, and then does what `setBudget` does. The parts
     /// limit nothing. They let each project add its budget and its deposit once, and give up its budget when it closes.
     /// @param keys The keys that identify the project. The part is stored under the first, and the others are cleared.
-    function setPart(bytes32[] calldata keys, uint80 part, uint80 perDay) external payable {
+    function setPart(bytes32[] calldata keys, uint80 part, uint80 perDay) external payable staysSolvent {
         uint256 total = _budgets[msg.sender].parts;
         for (uint256 i = 0; i < keys.length; ++i) {
             total -= _parts[msg.sender][keys[i]];
@@ -50,12 +46,12 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
         }
         if (keys.length != 0) total += _parts[msg.sender][keys[0]] = part;
         _budgets[msg.sender].parts = SafeCast.toUint96(total);
-        setBudget(perDay);
+        _setBudget(perDay);
     }
 
     /// @notice Lets contracts spend the caller's balance within its budget. `allow` replaces or ends the sponsorship.
     /// @dev WARNING: a spender alone decides what the ether is spent on. Sponsor only contracts that you have reviewed.
-    function sponsor(address[] calldata spenders) external {
+    function sponsor(address[] calldata spenders) external staysSolvent {
         for (uint256 i = 0; i < spenders.length; ++i) {
             Allowance storage allowance = _allowances[msg.sender][spenders[i]];
             if (!allowance.isSponsored) ++_budgets[msg.sender].sponsored;
@@ -66,7 +62,7 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
 
     /// @inheritdoc IFeeCredits
     /// @dev The account's budget, if it has one, limits the spender too.
-    function allow(address spender, uint96 perDay) external {
+    function allow(address spender, uint96 perDay) external staysSolvent {
         Allowance storage allowance = _allowances[msg.sender][spender];
         if (allowance.isSponsored) {
             --_budgets[msg.sender].sponsored;
@@ -78,13 +74,13 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
 
     /// @notice Transfers the caller's entire balance to the caller.
     /// @param token Zero, for ether.
-    function withdraw(address token) external returns (uint256 amount) {
+    function withdraw(address token) external staysSolvent returns (uint256 amount) {
         return _withdraw(token, msg.sender);
     }
 
     /// @notice Transfers the caller's entire balance to `recipient`.
     /// @param token Zero, for ether.
-    function withdrawTo(address token, address recipient) external returns (uint256 amount) {
+    function withdrawTo(address token, address recipient) external staysSolvent returns (uint256 amount) {
         if (recipient == address(0) || recipient == address(this)) revert InvalidRecipient(recipient);
         return _withdraw(token, recipient);
     }
@@ -92,20 +88,21 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     // ── Spenders ─────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc ISponsoredStarts
-    function chargeTo(address payer) external returns (bool isSponsored) {
+    function chargeTo(address payer) external staysSolvent returns (bool isSponsored) {
         isSponsored = _allowances[payer][msg.sender].isSponsored;
         if (isSponsored) (_nextInitiator, _nextPayer) = (msg.sender, payer);
     }
 
     /// @inheritdoc ISponsoredStarts
-    function pay(address payer, address recipient, uint256 amount) external {
+    function pay(address payer, address recipient, uint256 amount) external staysSolvent {
         uint256 balance = _accounts[payer].balance;
         if (amount > balance) revert BalanceTooLow(amount, balance);
-        uint256 available = _available(payer, msg.sender);
-        if (amount > available && _overdrawer == msg.sender && _allowances[payer][msg.sender].isSponsored) {
-            (available, _overdrawer) = (_limitToFinish(payer), address(0));
+        uint256 limit = _limitOf(payer, msg.sender);
+        if (amount > limit && _overdrawer == msg.sender && _allowances[payer][msg.sender].isSponsored) {
+            limit = _limitToFinish(payer);
+            _overdrawer = address(0);
         }
-        if (amount > available) revert BudgetSpent(amount, available);
+        if (amount > limit) revert BudgetSpent(amount, limit);
         _spendAllowance(payer, amount);
         emit Spent(payer, msg.sender, recipient, amount);
         _give(recipient, amount);
@@ -114,38 +111,24 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     /// @inheritdoc IFeeCredits
     /// @dev The measured call ran a consumer's code, which may have earned storage refunds. The recipient therefore gets
     /// four fifths. If it is an aggregator, the last fifth goes to the aggregators as a group. Only a listed
-    /// aggregator is paid from the overdraft, and only through a sponsored spender.
+    /// aggregator is paid from the overdraft, and only through a sponsored spender. Earlier payments are deducted only if
+    /// they, and this one, went to the transaction's sender.
     function payGas(address payer, address recipient, uint256 gasUsed, uint256 paidBefore)
         external
+        staysSolvent
         returns (uint256 amount)
     {
         uint256 gasAtEntry = gasleft();
         if (recipient == payer || recipient == address(0)) return 0;
-        gasUsed = Math.saturatingSub(Math.min(gasUsed, type(uint64).max), Math.saturatingSub(_gasPaidBack, paidBefore));
-        uint256 price = GasPrices.refunded(_current().maxGasPrice);
-        uint256 available = _available(payer, msg.sender);
-        bool mayOverdraw =
-            available <= (gasUsed + MOST_PAYMENT_GAS) * price && _allowances[payer][msg.sender].isSponsored;
-        if (mayOverdraw && _positionOf(recipient) != 0) {
-            available = Math.min(_accounts[payer].balance, _limitToFinish(payer));
+        gasUsed = Math.min(gasUsed, type(uint64).max);
+        if (recipient == tx.origin) {
+            gasUsed = Math.saturatingSub(gasUsed, Math.saturatingSub(_gasPaidBack, paidBefore));
         }
-        if (available == 0) return 0;
-        // The first write of a slot is the expensive one, so it must precede the measurement.
-        _spendAllowance(payer, 1);
-        bool isAggregator = _activeOn[recipient] != 0;
-        gasUsed += gasAtEntry - gasleft() + PAYMENT_GAS;
-        uint256 kept = gasUsed * price / REFUND_QUOTIENT;
-        amount = Math.min(Math.max(gasUsed * price - kept, 1), available);
-        kept = isAggregator ? Math.min(Math.max(kept, 1), available - amount) : 0;
-        _spendAllowance(payer, amount + kept - 1);
-        _shared.aggregators += uint96(kept);
-        _gasPaidBack += price == 0 ? 0 : Math.min(gasUsed, (amount + kept) * 2 / price);
-        emit Spent(payer, msg.sender, recipient, amount + kept);
-        _give(recipient, amount);
+        return _payGas(payer, recipient, gasUsed, gasAtEntry);
     }
 
     /// @inheritdoc IFeeCredits
-    function draw(address payer, uint256 amount) external nonReentrant {
+    function draw(address payer, uint256 amount) external nonReentrant staysSolvent {
         uint256 available = _available(payer, msg.sender);
         if (amount > available) revert AllowanceExceeded(available, amount);
         _spendAllowance(payer, amount);
@@ -199,32 +182,90 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
+    function _setBudget(uint80 perDay) private {
+        Account storage account = _accounts[msg.sender];
+        if (account.id == 0) _payers[account.id = ++_shared.lastPayerId] = msg.sender;
+        _setOwnBudget(perDay);
+        emit BudgetSet(msg.sender, perDay);
+        _deposit(msg.sender);
+    }
+
     function _deposit(address account) private {
         _countSpending(_accounts[account], 0);
         _credit(account, msg.value);
     }
 
     function _withdraw(address token, address recipient) private nonReentrant returns (uint256 amount) {
-        Account storage account = _accounts[msg.sender];
-        amount = token == ETHER ? account.balance : 0;
+        if (token == ETHER) amount = _emptyOwnBalance();
         if (amount == 0) revert NothingToWithdraw(token, msg.sender);
-        account.balance = 0;
-        _countSpending(account, 0);
+        _countSpending(_accounts[msg.sender], 0);
         emit Withdrawn(ETHER, msg.sender, recipient, amount);
         if (!_trySend(recipient, amount, gasleft())) revert EtherRefused(recipient, amount);
     }
 
-    function _available(address payer, address spender) private view returns (uint256 available) {
-        Allowance storage allowance = _allowances[payer][spender];
-        available = _accounts[payer].balance;
-        if (allowance.isSponsored || _budgets[payer].perDay != 0) available = Math.min(available, _budgetLeft(payer));
-        if (allowance.isSponsored) return available;
-        return Math.min(available, Math.saturatingSub(allowance.perDay, _spentTodayBy(allowance)));
+    function _payGas(address payer, address recipient, uint256 gasUsed, uint256 gasAtEntry)
+        private
+        returns (uint256 amount)
+    {
+        uint256 price = GasPrices.refunded(_current().maxGasPrice);
+        uint256 available = _availableForGas(payer, recipient, (gasUsed + MOST_PAYMENT_GAS) * price);
+        if (available == 0) return 0;
+        // The first write of a slot is the expensive one, so it must precede the measurement.
+        _spendAllowance(payer, 1);
+        bool isAggregator = _activeOn[recipient] != 0;
+        gasUsed += gasAtEntry - gasleft() + PAYMENT_GAS;
+        uint256 kept;
+        (amount, kept) = _splitGasCost(gasUsed * price, available, isAggregator);
+        _spendAllowance(payer, amount + kept - 1);
+        _setAggregatorsFund(_shared.aggregators + kept);
+        if (recipient == tx.origin && price != 0) _gasPaidBack += Math.min(gasUsed, _gasCoveredBy(amount, price));
+        emit Spent(payer, msg.sender, recipient, amount + kept);
+        _give(recipient, amount);
     }
 
-    /// @dev `amount` must not exceed what the caller may spend.
+    function _availableForGas(address payer, address recipient, uint256 mostCost) private view returns (uint256) {
+        uint256 available = _available(payer, msg.sender);
+        bool mayOverdraw = available <= mostCost && _allowances[payer][msg.sender].isSponsored;
+        return mayOverdraw && _positionOf(recipient) != 0 ? _availableToFinish(payer) : available;
+    }
+
+    /// @dev Splits a partial payment in the same proportion as a whole one, so that no part of it can replace the
+    /// aggregators' fifth of another. Each part is at least 1 wei, so that a gas estimate at a price of zero includes it.
+    /// @param available At least 1 wei.
+    function _splitGasCost(uint256 cost, uint256 available, bool isAggregator)
+        private
+        pure
+        returns (uint256 toRecipient, uint256 toAggregators)
+    {
+        if (isAggregator) cost = Math.min(cost, available);
+        uint256 fifth = cost / REFUND_QUOTIENT;
+        toRecipient = Math.min(Math.max(cost - fifth, 1), available);
+        if (isAggregator) toAggregators = Math.min(Math.max(fifth, 1), available - toRecipient);
+    }
+
+    /// @dev Returns the gas of whose cost `amount` is four fifths.
+    function _gasCoveredBy(uint256 amount, uint256 price) private pure returns (uint256) {
+        return Math.ceilDiv(amount * REFUND_QUOTIENT, price * (REFUND_QUOTIENT - 1));
+    }
+
+    function _available(address payer, address spender) private view returns (uint256) {
+        uint256 funds = _budgets[payer].perDay != 0 ? _debitable(payer) : _accounts[payer].balance;
+        return Math.min(funds, _limitOf(payer, spender));
+    }
+
+    /// @dev Returns what the spender's allowance and the payer's budget leave for today, whatever the balance.
+    function _limitOf(address payer, address spender) private view returns (uint256) {
+        Allowance storage allowance = _allowances[payer][spender];
+        if (allowance.isSponsored) return _budgetLeft(payer);
+        uint256 allowed = Math.saturatingSub(allowance.perDay, _spentTodayBy(allowance));
+        return _budgets[payer].perDay == 0 ? allowed : Math.min(allowed, _budgetLeft(payer));
+    }
+
+    /// @dev `amount` must not exceed `_limitOf` the caller, or the overdraft.
     function _spendAllowance(address payer, uint256 amount) private {
-        _spend(payer, amount);
+        if (_budgets[payer].perDay != 0) _debit(payer, amount);
+        else _debitWithoutBudget(payer, amount);
+        _countSpending(_accounts[payer], amount);
         Allowance storage allowance = _allowances[payer][msg.sender];
         if (!allowance.isSponsored) _countSpendingBy(allowance, amount);
     }

@@ -5,36 +5,15 @@ import {ReentrancyGuardTransient} from "@openzeppelin/contracts/utils/Reentrancy
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
 
-import {IAtCostVault} from "../interfaces/IAtCostVault.sol";
 import {IWorkflowStateMachine} from "../interfaces/IWorkflowStateMachine.sol";
 import {GasPayments} from "../libraries/GasPayments.sol";
 import {GasPrices} from "../libraries/GasPrices.sol";
+import {VaultFunds} from "./VaultFunds.sol";
 
 /// @title The storage of AtCostVault and its modules, and the moves between its accounts
-/// @dev Invariant: the vault holds the sum of all balances, escrows, pools and withheld shares, and the two amounts in
-/// `_shared`. Modules run by `delegatecall`, so only this contract declares storage. Structs are packed tightly, because
-/// a new slot costs 110,020 gas after the Amsterdam fork.
-abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
+/// @dev Modules run by `delegatecall`, so only this contract and VaultFunds declare storage.
+abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
     using SafeCast for uint256;
-
-    /// @param running What the account's running executions can cost in a day, in RUNNING_UNIT.
-    /// @param day The day to which `spent` belongs. It also keeps the slot from being cleared and paid for again.
-    /// @param id The key in `_payers`, or zero until the account sets a budget.
-    struct Account {
-        uint88 balance;
-        uint80 spent;
-        uint32 running;
-        uint24 day;
-        uint32 id;
-    }
-
-    /// @param parts The sum of the account's entries in `_parts`.
-    /// @param sponsored The number of contracts that the account sponsors.
-    struct Budget {
-        uint80 perDay;
-        uint96 parts;
-        uint32 sponsored;
-    }
 
     /// @param spent What the spender took on `day`. For a sponsored spender, the estimated cost of its starts.
     /// @param isSponsored True if only the account's budget limits the spender.
@@ -45,24 +24,6 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         bool isSponsored;
     }
 
-    /// @dev Fees and gas are kept apart, so that expensive gas cannot take the operators' pay.
-    /// @param fees With the flag RETURNED, the fees that have returned. Read the rest of the lock with `_feesIn`.
-    /// @param running This execution's part of `Account.running`.
-    /// @param payerId Zero if the initiator sent the ether with the start.
-    /// @param termsId Zero if the execution paid nothing here.
-    /// @param streams The streams whose first attempt has no result.
-    /// @param resultAt The time of the result of the workflow's only stream.
-    struct Escrow {
-        uint72 fees;
-        uint64 gas;
-        uint24 running;
-        uint32 payerId;
-        uint16 termsId;
-        uint8 streams;
-        uint8 flags;
-        uint32 resultAt;
-    }
-
     /// @dev Written only if the initiator sent the ether, or a pricer set the fee.
     struct Purchase {
         address initiator;
@@ -71,12 +32,13 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     }
 
     /// @dev Written only if an escrow must outlast its execution, for recounts.
-    /// @param recounter The sender of a recount that lowered a charge. It is reimbursed with the refund.
+    /// @param lowered A bitmap of the phases whose charge a recount has lowered since the last refund.
+    /// @param highestAttempt The highest attempt among them.
     struct Hold {
         uint32 endedAt;
         uint32 until;
-        address recounter;
-        uint32 owedGwei;
+        uint64 lowered;
+        uint32 highestAttempt;
     }
 
     /// @dev The extent of all attempts of a workflow's streams, in all and within one day.
@@ -95,27 +57,23 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         bool isOnly;
     }
 
+    /// @dev All zero until the first recount, which either counts a tick or takes an aggregator's turn.
     /// @param reimbursed A bitmap of the positions of the aggregators that were reimbursed for a recount.
+    /// @param recounter The sender of the recount that lowered the charge. It gets `owedGwei` with the refund.
     struct Count {
         uint32 ticks;
         uint32 reimbursed;
-        bool exists;
+        address recounter;
+        uint32 owedGwei;
     }
 
     /// @dev A payout that needs more than one transaction.
+    /// @param pool The earnings that are still unpaid.
+    /// @param paid What earlier pages have taken from the operators' earnings.
     struct Payout {
         Pool pool;
         uint32 nextOperator;
         uint72 paid;
-    }
-
-    /// @param aggregators Earnings of the aggregators that belong to no table.
-    /// @param rebate Forfeited shares. They pay the next fees, so that nobody gains from reporting an absence.
-    struct Shared {
-        uint16 lastTermsId;
-        uint32 lastPayerId;
-        uint96 aggregators;
-        uint96 rebate;
     }
 
     /// @dev The phase fees in escrow under a pricer, and their minimum in the latest and the previous period.
@@ -126,21 +84,11 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         uint72 before;
     }
 
-    enum ReportStatus {
-        NONE,
-        OPEN,
-        FORFEITED
-    }
-
     uint8 internal constant ENDED = 1;
     uint8 internal constant HELD = 2;
     uint8 internal constant PRICED = 4;
     uint8 internal constant RENEWAL = 8;
     uint8 internal constant REBATED = 16;
-    uint8 internal constant RETURNED = 32;
-    /// @dev The budgets that a day can cost: the budget itself, one for the executions that run when it is spent, and
-    /// one for the overdraft.
-    uint256 internal constant DAY_BUDGETS = 3;
 
     address internal constant ETHER = address(0);
     uint256 internal constant BPS = 10_000;
@@ -155,11 +103,8 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     /// @notice The state machine that this vault serves.
     IWorkflowStateMachine public immutable machine;
 
-    Shared internal _shared;
     Load internal _load;
     mapping(uint16 termsId => Terms) internal _terms;
-    mapping(address account => Account) internal _accounts;
-    mapping(address account => Budget) internal _budgets;
     mapping(uint32 id => address) internal _payers;
     mapping(address account => mapping(address spender => Allowance)) internal _allowances;
     mapping(bytes32 workflowId => Plan) internal _plans;
@@ -171,7 +116,7 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     mapping(bytes32 stream => Count) internal _counts;
     mapping(bytes32 pool => Pool) internal _pools;
     mapping(bytes32 pool => Payout) internal _payouts;
-    mapping(bytes32 reportId => ReportStatus) internal _reports;
+    mapping(bytes32 reportId => Report) internal _reports;
     mapping(bytes32 reportId => mapping(uint256 position => uint256 bps)) internal _excused;
     /// @dev The day of an aggregator's latest result, to within a week.
     mapping(address aggregator => uint256 day) internal _activeOn;
@@ -179,7 +124,11 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     /// @dev The fees that had returned before a recount. Written only if the rebate paid some of the execution's fees.
     mapping(bytes32 executionId => uint256) internal _returnedFees;
 
+    /// @dev The gas for which the transaction's sender has been reimbursed. A payment to any other account does not
+    /// count, because whoever made it could erase the sender's reimbursement.
     uint256 internal transient _gasPaidBack;
+    /// @dev True once a result has been reimbursed for the transaction's intrinsic gas.
+    bool internal transient _isIntrinsicGasPaid;
     address internal transient _nextInitiator;
     address internal transient _nextPayer;
     /// @dev The execution whose escrow must still pay for the running call.
@@ -201,10 +150,6 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     }
 
     // ── Accounts ─────────────────────────────────────────────────────────────────────────────────────
-
-    function _today() internal view returns (uint24) {
-        return uint24(block.timestamp / 1 days);
-    }
 
     function _current() internal view returns (Terms storage) {
         return _terms[_shared.lastTermsId];
@@ -231,6 +176,11 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         return _budgetLeft(payer) + _overdraftLeft(payer);
     }
 
+    /// @dev Returns the part of `_limitToFinish` that the balance can pay.
+    function _availableToFinish(address payer) internal view returns (uint256) {
+        return Math.min(_debitable(payer), _limitToFinish(payer));
+    }
+
     function _spentTodayBy(Allowance storage allowance) internal view returns (uint256) {
         return allowance.day == _today() ? allowance.spent : 0;
     }
@@ -243,15 +193,9 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         (account.spent, account.day) = (uint80(Math.min(_spentToday(account) + amount, type(uint80).max)), _today());
     }
 
-    function _spend(address payer, uint256 amount) internal {
-        Account storage account = _accounts[payer];
-        account.balance -= uint88(amount);
-        _countSpending(account, amount);
-    }
-
     function _credit(address recipient, uint256 amount) internal {
         if (amount == 0) return;
-        _accounts[recipient].balance += amount.toUint88();
+        _addToBalance(recipient, amount);
         emit Credited(ETHER, recipient, amount);
     }
 
@@ -281,10 +225,6 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         return id == 0 ? _purchases[executionId].initiator : _payers[id];
     }
 
-    function _feesIn(Escrow storage escrow) internal view returns (uint256) {
-        return escrow.flags & RETURNED != 0 ? 0 : escrow.fees;
-    }
-
     function _phaseFee(bytes32 executionId) internal view returns (uint256) {
         Escrow storage escrow = _escrows[executionId];
         return escrow.flags & PRICED != 0 ? _purchases[executionId].perPhase : _terms[escrow.termsId].phaseFee;
@@ -293,13 +233,14 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     /// @dev Takes up to `amount` from the escrow's gas, and then from the payer's balance within `_limitToFinish`.
     function _takeGas(Escrow storage escrow, uint256 amount) internal returns (uint256 taken) {
         taken = Math.min(amount, escrow.gas);
-        escrow.gas -= uint64(taken);
+        _setGas(escrow, escrow.gas - taken);
         if (escrow.payerId == 0) return taken;
         address payer = _payers[escrow.payerId];
         _countSpending(_accounts[payer], taken);
         if (taken == amount) return taken;
-        uint256 more = Math.min(amount - taken, Math.min(_accounts[payer].balance, _limitToFinish(payer)));
-        _spend(payer, more);
+        uint256 more = Math.min(amount - taken, _availableToFinish(payer));
+        _debit(payer, more);
+        _countSpending(_accounts[payer], more);
         return taken + more;
     }
 
@@ -313,18 +254,21 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         fees = Math.min(Math.min(wanted, _feesIn(escrow)), _roomIn(pool));
         uint256 rebate = Math.min(fees, _shared.rebate);
         if (rebate != 0) {
-            _shared.rebate -= uint96(rebate);
+            _setRebate(_shared.rebate - rebate);
             escrow.flags |= REBATED;
             emit Rebated(executionId, rebate);
         }
-        escrow.fees -= uint72(fees - rebate);
+        _setFees(escrow, _feesIn(escrow) - (fees - rebate));
         if (escrow.payerId != 0) {
             _countSpending(_accounts[_payers[escrow.payerId]], Math.saturatingSub(fees - rebate, earlier));
         }
+        _addFees(pool, escrow, fees);
+    }
+
+    function _addFees(Pool storage pool, Escrow storage escrow, uint256 fees) private {
         (uint256 toAggregators, uint256 toProtocol) = _split(escrow, fees);
-        pool.operators += uint72(fees - toAggregators - toProtocol);
-        pool.aggregators += uint72(toAggregators);
-        pool.protocol += uint72(toProtocol);
+        uint256 toOperators = fees - toAggregators - toProtocol;
+        _setEarnings(pool, pool.operators + toOperators, pool.aggregators + toAggregators, pool.protocol + toProtocol);
     }
 
     /// @dev Aggregators decide when to renew a stream, so they get no share of a renewal.
@@ -344,12 +288,25 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
 
     function _returnEscrow(bytes32 executionId) internal {
         Escrow storage escrow = _escrows[executionId];
-        uint256 amount = _feesIn(escrow) + escrow.gas;
-        (escrow.gas, escrow.flags) = (0, escrow.flags | RETURNED);
+        uint256 amount = _emptyEscrow(escrow);
         address payer = _payerOf(executionId);
         emit EscrowReturned(executionId, payer, amount);
         if (escrow.payerId == 0) _give(payer, amount);
-        else _accounts[payer].balance += uint88(amount);
+        else _undebit(payer, amount);
+    }
+
+    /// @dev A replaced vault has no next fees, so its rebate goes to the AVS. The AVS's owner could take it anyway, with
+    /// executions of its own. A state machine that does not respond has not replaced the vault.
+    function _releaseRebateIfReplaced() internal {
+        uint256 rebate = _shared.rebate;
+        if (rebate == 0) return;
+        try machine.feeVault() returns (address current) {
+            if (current == address(this)) return;
+        } catch {
+            return;
+        }
+        _setRebate(0);
+        _give(_current().protocolRecipient, rebate);
     }
 
     // ── Pools and streams ────────────────────────────────────────────────────────────────────────────

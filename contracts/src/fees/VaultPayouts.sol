@@ -10,7 +10,8 @@ import {VaultLedger} from "./VaultLedger.sol";
 
 /// @title The module of AtCostVault that pays a table's earnings to its operators, the aggregators and the AVS
 /// @notice Operators share by stake. The aggregator that sends a payout reports who was absent, and their shares are
-/// withheld. Any aggregator can lower an absence, so the lowest report wins. Forfeited shares pay the next fees.
+/// withheld. Any aggregator can lower an absence, so the lowest report wins. Forfeited shares pay the next fees, or
+/// go to the AVS once the state machine has replaced the vault.
 /// @dev Runs by `delegatecall` from the vault.
 contract VaultPayouts is VaultLedger {
     /// @dev The days from a pool's first earnings until an aggregator, and until anyone, may pay it.
@@ -49,7 +50,7 @@ contract VaultPayouts is VaultLedger {
         if (_payouts[key].pool.sinceDay != 0) revert PayoutNotDue(0);
         Pool memory pool = _takePool(key);
         _admit(machine.aggregators(), pool, false);
-        _payouts[key].pool = pool;
+        _storePool(_payouts[key].pool, pool);
     }
 
     /// @notice Pays a table's earnings to one page of its operators, and with the last page to the aggregators and the
@@ -60,7 +61,7 @@ contract VaultPayouts is VaultLedger {
     function payOut(Table calldata table, Page calldata page) external nonReentrant {
         uint256 gasAtStart = _startMeasuring(page.infos.length * ENTRY_CALLDATA_GAS);
         bytes32 key = _keyOf(table);
-        Payout memory payout = _payouts[key];
+        Payout memory payout = _loadPayout(key);
         bool isStored = payout.pool.sinceDay != 0;
         if (!isStored) payout.pool = _takePool(key);
         uint256 heldUntil = uint256(payout.pool.heldUntilHour) * 1 hours;
@@ -73,7 +74,7 @@ contract VaultPayouts is VaultLedger {
 
         // The payout is stored before any recipient's code runs, so that nothing can take from it twice.
         uint256[] memory shares = _sharesOf(payout, members);
-        if (payout.nextOperator < members.tableSize) _payouts[key] = payout;
+        if (payout.nextOperator < members.tableSize) _storePayout(key, payout);
         else if (isStored) _deletePayout(key);
         _payOperators(key, payout.pool.sinceDay, page, members.operators, shares);
         if (payout.nextOperator >= members.tableSize) {
@@ -81,7 +82,8 @@ contract VaultPayouts is VaultLedger {
         }
         if (!isAggregator) return;
         uint256 cost = Math.min(_sendersPart(gasAtStart), payout.pool.aggregators);
-        _payouts[key].pool.aggregators -= uint72(cost);
+        Pool storage unpaid = _payouts[key].pool;
+        _setEarnings(unpaid, unpaid.operators, unpaid.aggregators - cost, unpaid.protocol);
         _give(msg.sender, cost);
     }
 
@@ -91,13 +93,14 @@ contract VaultPayouts is VaultLedger {
     function correct(AbsenceReport calldata report, uint16[] calldata missedBps) external nonReentrant {
         if (_positionOf(msg.sender) == 0) revert NotAnAggregator(msg.sender);
         bytes32 id = keccak256(abi.encode(report));
-        if (_reports[id] != ReportStatus.OPEN || block.timestamp >= report.until) revert ReportNotOpen(id);
+        if (!_reports[id].isOpen || block.timestamp >= report.until) revert ReportNotOpen(id);
         if (missedBps.length != report.absences.length) revert NothingReleased();
         uint256 released = 0;
         for (uint256 i = 0; i < missedBps.length; ++i) {
             released += _excuse(id, report, i, missedBps[i]);
         }
         if (released == 0) revert NothingReleased();
+        _setWithheld(_reports[id], _reports[id].withheld - released);
         emit AbsencesCorrected(id, msg.sender, released);
     }
 
@@ -106,16 +109,15 @@ contract VaultPayouts is VaultLedger {
     function forfeit(AbsenceReport calldata report) external nonReentrant {
         uint256 gasAtStart = _startMeasuring(0);
         bytes32 id = keccak256(abi.encode(report));
-        if (_reports[id] != ReportStatus.OPEN || block.timestamp < report.until) revert ReportNotOpen(id);
-        _reports[id] = ReportStatus.FORFEITED;
-        uint256 amount = 0;
-        for (uint256 i = 0; i < report.absences.length; ++i) {
-            amount += _withheld(report.absences[i].share, report.absences[i].missedBps - _excused[id][i]);
-        }
+        if (!_reports[id].isOpen || block.timestamp < report.until) revert ReportNotOpen(id);
+        uint256 amount = _reports[id].withheld;
+        _setWithheld(_reports[id], 0);
+        _reports[id].isOpen = false;
         emit SharesForfeited(id, amount);
         uint256 cost = _positionOf(msg.sender) == 0 ? 0 : Math.min(amount, _costSince(gasAtStart, _current()));
-        _shared.rebate += uint96(amount - cost);
+        _setRebate(_shared.rebate + amount - cost);
         _give(msg.sender, cost);
+        _releaseRebateIfReplaced();
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
@@ -130,14 +132,14 @@ contract VaultPayouts is VaultLedger {
         view
         returns (Pool memory open, Pool memory setAside, uint32 nextOperator, uint256 paid)
     {
-        Payout storage payout = _payouts[_keyOf(table)];
+        Payout memory payout = _loadPayout(_keyOf(table));
         return (_pools[_keyOf(table)], payout.pool, payout.nextOperator, payout.paid);
     }
 
     /// @notice Returns whether a report's shares are still withheld, and its absences after all corrections.
     function absencesOf(AbsenceReport calldata report) external view returns (bool isOpen, uint16[] memory missedBps) {
         bytes32 id = keccak256(abi.encode(report));
-        (isOpen, missedBps) = (_reports[id] == ReportStatus.OPEN, new uint16[](report.absences.length));
+        (isOpen, missedBps) = (_reports[id].isOpen, new uint16[](report.absences.length));
         for (uint256 i = 0; i < missedBps.length; ++i) {
             missedBps[i] = uint16(report.absences[i].missedBps - _excused[id][i]);
         }
@@ -160,12 +162,34 @@ contract VaultPayouts is VaultLedger {
         pool = _pools[key];
         if (_totalOf(pool) == 0) revert PayoutNotDue(0);
         if (_today() < pool.sinceDay + PAYOUT_DAYS) revert PayoutNotDue((pool.sinceDay + PAYOUT_DAYS) * 1 days);
-        _pools[key] = Pool(0, 0, 0, 0, pool.sinceDay);
+        _storePool(_pools[key], Pool(0, 0, 0, 0, pool.sinceDay));
         emit PoolSealed(key, pool);
     }
 
+    function _storePool(Pool storage stored, Pool memory pool) private {
+        _setEarnings(stored, pool.operators, pool.aggregators, pool.protocol);
+        stored.heldUntilHour = pool.heldUntilHour;
+        stored.sinceDay = pool.sinceDay;
+    }
+
+    /// @dev In memory, the operators' earnings include what has been paid, because each share is a part of the whole.
+    function _loadPayout(bytes32 key) private view returns (Payout memory payout) {
+        payout = _payouts[key];
+        payout.pool.operators += payout.paid;
+    }
+
+    function _storePayout(bytes32 key, Payout memory payout) private {
+        Payout storage stored = _payouts[key];
+        Pool memory pool = payout.pool;
+        uint72 unpaid = pool.operators - payout.paid;
+        _storePool(stored.pool, Pool(unpaid, pool.aggregators, pool.protocol, pool.heldUntilHour, pool.sinceDay));
+        stored.nextOperator = payout.nextOperator;
+        stored.paid = payout.paid;
+    }
+
     function _deletePayout(bytes32 key) private {
-        delete _payouts[key];
+        Payout memory empty;
+        _storePayout(key, empty);
         _refundableGas += DELETION_REFUND_GAS;
     }
 
@@ -221,7 +245,7 @@ contract VaultPayouts is VaultLedger {
         uint256 absent = 0;
         for (uint256 i = 0; i < shares.length; ++i) {
             if (operators[i] == address(0)) {
-                _shared.rebate += uint96(shares[i]);
+                _setRebate(_shared.rebate + shares[i]);
                 continue;
             }
             uint16 missed = page.missedBps.length == 0 ? 0 : uint16(Math.min(page.missedBps[i], BPS));
@@ -239,7 +263,13 @@ contract VaultPayouts is VaultLedger {
 
     function _report(AbsenceReport memory report) private {
         bytes32 id = keccak256(abi.encode(report));
-        _reports[id] = ReportStatus.OPEN;
+        uint256 withheld = _reports[id].withheld;
+        for (uint256 i = 0; i < report.absences.length; ++i) {
+            withheld += _withheld(report.absences[i].share, report.absences[i].missedBps);
+        }
+        _setWithheld(_reports[id], withheld);
+        _reports[id].isOpen = true;
+        _reports[id].exists = true;
         emit AbsencesReported(report.pool, id, report);
     }
 
@@ -263,11 +293,12 @@ contract VaultPayouts is VaultLedger {
     function _finish(bytes32 key, Payout memory payout, address[] memory aggregators, uint256 gasAtStart) private {
         emit PoolPaid(key, payout.pool.sinceDay);
         _payShare(key, _current().protocolRecipient, payout.pool.protocol);
+        _releaseRebateIfReplaced();
         uint256 amount = uint256(payout.pool.aggregators) + (payout.pool.operators - payout.paid) + _shared.aggregators;
         uint256 active = _keepActive(aggregators);
         uint256 cost = gasAtStart == 0 ? 0 : Math.min(amount, _sendersPart(gasAtStart));
         // What does not divide evenly waits for the next payout.
-        _shared.aggregators = uint96((amount - cost) % active);
+        _setAggregatorsFund((amount - cost) % active);
         _give(msg.sender, cost);
         for (uint256 i = 0; i < active; ++i) {
             _payShare(key, aggregators[i], (amount - cost) / active);

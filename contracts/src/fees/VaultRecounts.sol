@@ -72,8 +72,7 @@ contract VaultRecounts is VaultLedger {
         Charge memory charge = _chargeOf(id, phase);
         if (id.attempt != phase.attempt && ticks.length != 0) _useTableOf(ticks[0], phase);
         uint256 counted = Math.min(_certified(id, phase, ticks), charge.dueTicks);
-        Count storage count = _counts[keccak256(abi.encode(id))];
-        (count.ticks, count.exists) = (uint32(counted), true);
+        _countOf(id).ticks = uint32(counted);
         Table memory table = Table(phase.avs, phase.operatorSetId, phase.referenceTimestamp, phase.curve);
         if (counted > charge.ticks) _raise(id, table, charge, counted, gasAtStart);
         else _lower(id, table, charge, counted, gasAtStart);
@@ -87,21 +86,17 @@ contract VaultRecounts is VaultLedger {
         uint256 dueAt = refundDueAt(executionId);
         if (dueAt == 0 || block.timestamp < dueAt) revert RefundNotDue(dueAt);
         Escrow storage escrow = _escrows[executionId];
-        Hold storage hold = _holds[executionId];
         escrow.flags &= ~HELD;
-        uint256 owed = uint256(hold.owedGwei) * 1 gwei;
-        if (owed != 0) {
-            hold.owedGwei = 0;
-            _payFromRefund(executionId, hold.recounter, owed);
-        }
+        _payRecounters(executionId);
         if (_positionOf(msg.sender) != 0) {
             _payFromRefund(executionId, msg.sender, _costSince(gasAtStart, _terms[escrow.termsId]));
         }
-        uint256 rebate = Math.saturatingSub(escrow.fees, _refundableFees(executionId));
+        uint256 rebate = Math.saturatingSub(_feesIn(escrow), _refundableFees(executionId));
         if (rebate != 0) {
-            escrow.fees -= uint72(rebate);
-            _shared.rebate += uint96(rebate);
+            _setFees(escrow, _feesIn(escrow) - rebate);
+            _setRebate(_shared.rebate + rebate);
             emit RebateReturned(executionId, rebate);
+            _releaseRebateIfReplaced();
         }
         _returnEscrow(executionId);
     }
@@ -147,8 +142,15 @@ contract VaultRecounts is VaultLedger {
                 charge.lowerUntil = _lowerUntil(phase, resultAt, _terms[escrow.termsId].window);
             }
         }
-        Count storage count = _counts[keccak256(abi.encode(id))];
-        if (count.exists) (charge.ticks, charge.lowerUntil, charge.isRecounted) = (count.ticks, 0, true);
+        Count storage count = _countOf(id);
+        if (count.ticks | count.reimbursed == 0) return charge;
+        charge.ticks = count.ticks;
+        charge.lowerUntil = 0;
+        charge.isRecounted = true;
+    }
+
+    function _countOf(IStreamMeter.StreamId memory id) private view returns (Count storage) {
+        return _counts[keccak256(abi.encode(id))];
     }
 
     /// @dev The verifier rejects a stale table's certificates, so a false recount could not be corrected with them. Half
@@ -214,7 +216,7 @@ contract VaultRecounts is VaultLedger {
         uint256 moved = _chargeFees(id.executionId, pool, (counted - charge.ticks) * charge.tickPrice, earlier);
         if (moved == 0) revert NothingToRecount(charge.ticks);
         emit Recounted(id.executionId, id.phaseIndex, id.attempt, uint32(counted), int256(moved));
-        if (charge.isRecounted) _holds[id.executionId].owedGwei = 0;
+        if (charge.isRecounted) _countOf(id).owedGwei = 0;
         if (!_takeTurn(id)) return;
         if (charge.isRecounted || moved >= _costSince(gasAtStart, _terms[_escrows[id.executionId].termsId])) {
             _reimburse(id.executionId, gasAtStart);
@@ -235,22 +237,23 @@ contract VaultRecounts is VaultLedger {
         Escrow storage escrow = _escrows[id.executionId];
         _reopen(id.executionId);
         // Only the fees for today's ticks that the payer itself has paid count against today's budget.
-        uint256 paid = Math.saturatingSub(_refundableFees(id.executionId), escrow.fees);
+        uint256 paid = Math.saturatingSub(_refundableFees(id.executionId), _feesIn(escrow));
         paid = Math.min(paid, charge.ticks * charge.tickPrice);
         uint256 moved = _takeBack(escrow, _keyOf(table), (charge.ticks - counted) * charge.tickPrice);
         _uncountSpending(escrow, Math.min(moved, Math.saturatingSub(paid, charge.earlierTicks * charge.tickPrice)));
         emit Recounted(id.executionId, id.phaseIndex, id.attempt, uint32(counted), -int256(moved));
         _hold(id.executionId);
+        _markLowered(id);
         // The transfer is part of the refund, whose sender is reimbursed for it.
-        _owe(_holds[id.executionId], Math.min(moved, _costSince(gasAtStart - PAYMENT_GAS, _terms[escrow.termsId])));
+        _owe(_countOf(id), Math.min(moved, _costSince(gasAtStart - PAYMENT_GAS, _terms[escrow.termsId])));
     }
 
     /// @dev Lets an escrow that has returned hold fees again.
     function _reopen(bytes32 executionId) private {
         Escrow storage escrow = _escrows[executionId];
-        if (escrow.flags & RETURNED == 0) return;
-        if (escrow.flags & REBATED != 0) _returnedFees[executionId] += escrow.fees;
-        (escrow.fees, escrow.flags) = (0, escrow.flags & ~RETURNED);
+        if (escrow.fees >= 0) return;
+        if (escrow.flags & REBATED != 0) _returnedFees[executionId] += uint72(-escrow.fees);
+        _setFees(escrow, 0);
     }
 
     /// @dev Returns the most fees that can still return to the payer: those that it locked, less those that have returned.
@@ -265,18 +268,41 @@ contract VaultRecounts is VaultLedger {
         return Math.saturatingSub(locked, _returnedFees[executionId]);
     }
 
-    /// @dev One recounter is owed for each execution.
-    function _owe(Hold storage hold, uint256 amount) private {
-        if (hold.owedGwei != 0 && hold.recounter != msg.sender) return;
-        hold.recounter = msg.sender;
-        hold.owedGwei = uint32(Math.min(hold.owedGwei + amount / 1 gwei, type(uint32).max));
+    /// @dev A stream's charge is lowered at most once.
+    function _owe(Count storage count, uint256 amount) private {
+        count.recounter = msg.sender;
+        count.owedGwei = uint32(Math.min(amount / 1 gwei, type(uint32).max));
+    }
+
+    function _markLowered(IStreamMeter.StreamId calldata id) private {
+        Hold storage hold = _holds[id.executionId];
+        hold.lowered |= uint64(1) << id.phaseIndex;
+        if (id.attempt > hold.highestAttempt) hold.highestAttempt = id.attempt;
+    }
+
+    /// @dev Only one attempt of a phase has a result, and with it a charge to lower. Searching for it costs less than
+    /// asking the state machine.
+    function _payRecounters(bytes32 executionId) private {
+        Hold storage hold = _holds[executionId];
+        uint256 lowered = hold.lowered;
+        if (lowered == 0) return;
+        hold.lowered = 0;
+        for (uint32 i = 0; lowered >> i != 0; ++i) {
+            if (lowered >> i & 1 == 0) continue;
+            for (uint32 attempt = 1; attempt <= hold.highestAttempt; ++attempt) {
+                Count storage count = _countOf(IStreamMeter.StreamId(executionId, i, attempt));
+                if (count.owedGwei != 0) {
+                    _payFromRefund(executionId, count.recounter, uint256(count.owedGwei) * 1 gwei);
+                }
+            }
+        }
     }
 
     /// @dev Returns true for a listed aggregator's first recount of a stream.
     function _takeTurn(IStreamMeter.StreamId calldata id) private returns (bool isFirst) {
         uint256 position = _positionOf(msg.sender);
         if (position == 0) return false;
-        Count storage count = _counts[keccak256(abi.encode(id))];
+        Count storage count = _countOf(id);
         uint32 bit = uint32(1 << (position - 1));
         isFirst = count.reimbursed & bit == 0;
         count.reimbursed |= bit;
@@ -288,7 +314,7 @@ contract VaultRecounts is VaultLedger {
         uint256[3] memory wanted = [amount - aggregators - protocol, aggregators, protocol];
         if (_payouts[key].nextOperator == 0) taken = _takeFrom(_payouts[key].pool, wanted);
         taken += _takeFrom(_pools[key], wanted);
-        escrow.fees += uint72(taken);
+        _setFees(escrow, _feesIn(escrow) + taken);
     }
 
     /// @dev Lowers `wanted` by what it takes.
@@ -298,7 +324,7 @@ contract VaultRecounts is VaultLedger {
             uint256 part = Math.min(wanted[i], held[i]);
             (wanted[i], held[i], taken) = (wanted[i] - part, held[i] - part, taken + part);
         }
-        (pool.operators, pool.aggregators, pool.protocol) = (uint72(held[0]), uint72(held[1]), uint72(held[2]));
+        _setEarnings(pool, held[0], held[1], held[2]);
     }
 
     function _uncountSpending(Escrow storage escrow, uint256 amount) private {
@@ -320,9 +346,10 @@ contract VaultRecounts is VaultLedger {
     function _payFromRefund(bytes32 executionId, address recipient, uint256 amount) private {
         Escrow storage escrow = _escrows[executionId];
         uint256 fromGas = Math.min(amount, escrow.gas);
-        amount = fromGas + Math.min(amount - fromGas, escrow.fees);
-        escrow.gas -= uint64(fromGas);
-        escrow.fees -= uint72(amount - fromGas);
+        uint256 fromFees = Math.min(amount - fromGas, _feesIn(escrow));
+        amount = fromGas + fromFees;
+        _setGas(escrow, escrow.gas - fromGas);
+        if (fromFees != 0) _setFees(escrow, _feesIn(escrow) - fromFees);
         if (escrow.payerId != 0) _countSpending(_accounts[_payers[escrow.payerId]], amount);
         emit GasPaid(executionId, recipient, amount);
         _give(recipient, amount);

@@ -6,14 +6,10 @@ import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
 
 import {IFeePricer} from "../interfaces/IFeePricer.sol";
 import {IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {RenewalAccounts} from "../libraries/RenewalAccounts.sol";
 import {StreamPlans} from "../libraries/StreamPlans.sol";
 import {VaultLedger} from "./VaultLedger.sol";
 import {VaultTerms} from "./VaultTerms.sol";
-
-/// @title The view by which the vault recognizes a RenewalAccount of any release
-interface IRenewing {
-    function renewedUnder(bytes32 stream, bytes32 operatorSet) external view returns (uint32);
-}
 
 /// @title The module of AtCostVault that prices a start and locks its funds
 /// @notice A start that sends ether pays with it. A start that sends none is paid from a balance: the initiator's own,
@@ -45,7 +41,6 @@ contract VaultStarts is VaultTerms {
     /// @dev The gas for the start itself, which a schedule asks for afterwards.
     uint256 private constant START_GAS = 750_000;
     uint256 private constant LOWEST_TIP = 0.1 gwei;
-    uint256 private constant PROBE_GAS = 20_000;
 
     constructor(address machine_) VaultLedger(machine_) {}
 
@@ -66,7 +61,9 @@ contract VaultStarts is VaultTerms {
         Plan memory plan = _cachedPlan(workflowId);
         Price memory price = _priceOf(plan, _perPhase(workflowId, initiator, payload, phaseCount), phaseCount);
         Escrow memory escrow = _lock(initiator, price, phaseCount);
-        (escrow.fees, escrow.termsId, escrow.streams) = (price.fees.toUint72(), _shared.lastTermsId, plan.streams);
+        escrow.fees = _toFees(price.fees);
+        escrow.termsId = _shared.lastTermsId;
+        escrow.streams = plan.streams;
         if (plan.streams == phaseCount && _isRenewal(initiator)) escrow.flags |= RENEWAL;
         if (_current().pricer != address(0)) {
             escrow.flags |= PRICED;
@@ -75,7 +72,7 @@ contract VaultStarts is VaultTerms {
         if (escrow.payerId == 0 || escrow.flags & PRICED != 0) {
             _purchases[executionId] = Purchase(initiator, uint72(price.perPhase), uint8(phaseCount));
         }
-        _escrows[executionId] = escrow;
+        _setEscrow(_escrows[executionId], escrow);
         locked = price.fees + escrow.gas;
         emit Locked(executionId, _payerOf(executionId), locked);
     }
@@ -97,6 +94,7 @@ contract VaultStarts is VaultTerms {
     /// Requirements: the balance covers the lock and the start's gas (BalanceTooLow); the rest of today's budget covers
     /// the execution's gas (BudgetSpent); the budget covers a day of all running executions (TooManyRunning). The
     /// overdraft waives the last two for a sponsored initiator whose starts of today are below its share of the budget.
+    /// The lock and the start's gas never take a balance more than three budgets below its level of today (BudgetSpent).
     /// @param baseFee A parameter, because simulations may run at a base fee of zero.
     function checkStart(
         address payer,
@@ -119,7 +117,7 @@ contract VaultStarts is VaultTerms {
         Account storage account = _accounts[msg.value == 0 ? payer : initiator];
         if (msg.value == 0 && (payer != initiator || _budgets[payer].perDay != 0)) {
             Admission memory start = _check(payer, initiator, price, phaseCount, block.basefee);
-            account.balance -= uint88(price.fees + start.gas);
+            _debit(payer, price.fees + start.gas);
             account.running += uint32(start.running);
             (escrow.gas, escrow.running, escrow.payerId) = (start.gas.toUint64(), start.running.toUint24(), account.id);
             if (payer != initiator) _countSpendingBy(_allowances[payer][initiator], start.estimate);
@@ -154,31 +152,29 @@ contract VaultStarts is VaultTerms {
         start.estimate = needed + price.dayFees;
         start.mayOverdraw = _isQuiet(payer, initiator) && start.estimate <= _budgets[payer].perDay
             && start.running * RUNNING_UNIT + START_GAS * gasPrice <= _overdraftLeft(payer);
-        if (start.mayOverdraw) return start;
-        if (needed > _budgetLeft(payer)) revert BudgetSpent(needed, _budgetLeft(payer));
-        needed = account.running == 0 ? price.dayFees : (account.running + start.running) * RUNNING_UNIT;
-        if (needed > _budgets[payer].perDay) revert TooManyRunning(_budgets[payer].perDay, needed);
+        if (!start.mayOverdraw) {
+            if (needed > _budgetLeft(payer)) revert BudgetSpent(needed, _budgetLeft(payer));
+            needed = account.running == 0 ? price.dayFees : (account.running + start.running) * RUNNING_UNIT;
+            if (needed > _budgets[payer].perDay) revert TooManyRunning(_budgets[payer].perDay, needed);
+        }
+        // `_debit` enforces this for the lock. A schedule then also needs the start's gas.
+        needed = price.fees + start.gas + START_GAS * gasPrice;
+        if (needed > _debitable(payer)) revert BudgetSpent(needed, _debitable(payer));
     }
 
     /// @dev Returns true for a sponsored initiator that cannot have spent the budget itself. The sponsored contracts have
     /// equal shares, so all of them together stay near one budget. A share is at most half, so that an account's only
     /// schedule stops at the budget.
     function _isQuiet(address payer, address initiator) private view returns (bool) {
+        if (payer == initiator) return false;
         (Allowance storage allowance, Budget storage budget) = (_allowances[payer][initiator], _budgets[payer]);
         uint256 share = budget.perDay / Math.max(budget.sponsored, 2);
-        return payer != initiator && allowance.isSponsored && _spentTodayBy(allowance) < share;
+        return allowance.isSponsored && _spentTodayBy(allowance) < share;
     }
 
-    /// @dev Any contract can answer the probe, but only an aggregator's own transaction makes the answer count.
+    /// @dev Consumers run in aggregators' transactions too, so the initiator's code must prove what it is.
     function _isRenewal(address initiator) private view returns (bool) {
-        if (initiator.code.length == 0) return false;
-        bytes memory probe = abi.encodeCall(IRenewing.renewedUnder, (0, 0));
-        bool answers;
-        assembly ("memory-safe") {
-            answers := staticcall(PROBE_GAS, initiator, add(probe, 32), mload(probe), 0, 0)
-            answers := and(answers, eq(returndatasize(), 32))
-        }
-        return answers && _positionOf(tx.origin) != 0;
+        return RenewalAccounts.isGenuine(initiator, address(machine)) && _positionOf(tx.origin) != 0;
     }
 
     function _perPhase(bytes32 workflowId, address initiator, bytes calldata payload, uint32 phaseCount)
@@ -187,14 +183,17 @@ contract VaultStarts is VaultTerms {
         returns (uint256 perPhase)
     {
         if (phaseCount == 0) revert NoPhases();
-        address pricer = _current().pricer;
-        if (pricer == address(0)) return _current().phaseFee;
+        Terms storage terms = _current();
+        address pricer = terms.pricer;
+        if (pricer == address(0)) return terms.phaseFee;
         perPhase = IFeePricer(pricer).priceOf(workflowId, initiator, payload, phaseCount) / phaseCount;
         if (perPhase > type(uint64).max) revert PriceTooHigh(type(uint64).max, perPhase);
     }
 
     function _priceOf(Plan memory plan, uint256 perPhase, uint256 phaseCount) private view returns (Price memory) {
-        (uint256 tickFee, uint256 secondFee) = (_current().tickFee, _current().secondFee);
+        Terms storage terms = _current();
+        uint256 tickFee = terms.tickFee;
+        uint256 secondFee = terms.secondFee;
         return Price(
             perPhase,
             perPhase * phaseCount + plan.ticks * tickFee + plan.duration * secondFee,

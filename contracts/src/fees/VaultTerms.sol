@@ -12,7 +12,8 @@ abstract contract VaultTerms is VaultLedger {
     uint256 private constant MIN_WINDOW = 1 minutes;
     uint256 private constant MAX_WINDOW = 7 days;
 
-    /// @notice Sets the prices for future registrations and executions. Running executions keep theirs.
+    /// @notice Sets the prices for future registrations and executions. Running executions keep theirs. In a vault
+    /// that the state machine has replaced, the call also sends the rebate to the AVS.
     /// Requirements: the caller has FEE_MANAGER_ROLE on the state machine (AccessControlUnauthorizedAccount); the pricer
     /// is a contract or zero (NotAContract); the AVS's share is at most half (ProtocolBpsOutOfRange) and has a recipient
     /// (ZeroAddress); the other terms are usable (TermsOutOfRange).
@@ -30,6 +31,7 @@ abstract contract VaultTerms is VaultLedger {
         termsId = ++_shared.lastTermsId;
         _terms[termsId] = newTerms;
         emit TermsSet(termsId, newTerms);
+        _releaseRebateIfReplaced();
     }
 
     /// @notice Returns the current terms. They are all zero, and charge nothing, until the first `setTerms`.

@@ -138,7 +138,8 @@ interface IAtCostVault is IFeeVaultEvents, IFeeVaultErrors {
     error TermsOutOfRange();
     /// @notice The payer's balance in the fee vault is too low. Add to it with `hourglass fees deposit`.
     error BalanceTooLow(uint256 needed, uint256 actual);
-    /// @notice The rest of the payer's daily budget is too low. Wait until the next UTC day, or raise the budget.
+    /// @notice The rest of the payer's daily budget is too low, or today's locks and costs would exceed three budgets.
+    /// Wait until the next UTC day, or raise the budget.
     error BudgetSpent(uint256 needed, uint256 left);
     /// @notice The payer's running executions could together cost more in a day than its budget. Wait until one ends, or
     /// raise the budget.

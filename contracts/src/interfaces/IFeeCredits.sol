@@ -26,8 +26,8 @@ interface IFeeCredits {
     /// capped at the base fee plus a small tip (see GasPrices) and at the fee schedule's `maxGasPrice`. The payment is
     /// capped at the caller's available allowance. Never reverts.
     /// @param gasUsed The gas that the caller measured. The vault adds its own gas use.
-    /// @param paidBefore The value of `gasPaidBack()` when the caller began to measure. Gas reimbursed since then is
-    /// not paid twice.
+    /// @param paidBefore The value of `gasPaidBack()` when the caller began to measure. Gas for which the
+    /// transaction's sender has been reimbursed since then is not paid to it again.
     /// @return amount The amount paid, in wei.
     function payGas(address payer, address recipient, uint256 gasUsed, uint256 paidBefore)
         external
@@ -45,6 +45,7 @@ interface IFeeCredits {
     /// @return available The unspent part of today's limit, capped at the account's credit.
     function allowanceOf(address account, address spender) external view returns (uint256 perDay, uint256 available);
 
-    /// @notice Returns the amount of gas that this vault has reimbursed in the current transaction.
+    /// @notice Returns the gas for which this vault has reimbursed the sender of the current transaction. Vaults of
+    /// 0.9.0 and earlier count payments to any account.
     function gasPaidBack() external view returns (uint256);
 }

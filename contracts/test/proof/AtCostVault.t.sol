@@ -48,23 +48,23 @@ contract OpenBooks is VaultLedger {
     function pin(address spender) external {
         (_shared.lastTermsId, _terms[1].protocolRecipient, _terms[1].pricer) = (1, TREASURY, address(0));
         (_payers[1], _accounts[PAYER].id, _accounts[PAYER].day) = (PAYER, 1, _today());
-        (_purchases[EXECUTION].initiator, _holds[EXECUTION].owedGwei) = (PAYER, 0);
+        (_purchases[EXECUTION].initiator, _holds[EXECUTION].lowered) = (PAYER, 0);
         _allowances[PAYER][spender].day = _today();
         _plans[WORKFLOW] = Plan(true, 0, 0, 0, 0, 0);
         delete _escrows[EXECUTION];
     }
 
-    function setEscrow(uint72 fees, uint64 gas, bool isFromBalance, uint8 streams, uint8 flags) external {
+    function setEscrow(int72 fees, uint64 gas, bool isFromBalance, uint8 streams, uint8 flags) external {
         _escrows[EXECUTION] = Escrow(fees, gas, 0, isFromBalance ? 1 : 0, 1, streams, flags & ~PRICED, 0);
     }
 
-    function setHeldEscrow(uint72 fees, uint64 gas, bool isFromBalance) external {
+    function setHeldEscrow(int72 fees, uint64 gas, bool isFromBalance) external {
         _escrows[EXECUTION] = Escrow(fees, gas, 0, isFromBalance ? 1 : 0, 1, 0, ENDED | HELD, 0);
     }
 
     function hasUndatedPayout() external view returns (bool) {
         Payout storage payout = _payouts[_keyOf(signingTable())];
-        return payout.pool.sinceDay == 0 && _totalOf(payout.pool) + payout.paid != 0;
+        return payout.pool.sinceDay == 0 && _totalOf(payout.pool) != 0;
     }
 
     /// @dev The debts to the named accounts, the execution and the table, and the shared funds.
@@ -76,21 +76,19 @@ contract OpenBooks is VaultLedger {
             total = uint256(_accounts[PAYER].balance) + _accounts[AGGREGATOR].balance + _accounts[TREASURY].balance;
             total += _feesIn(escrow) + escrow.gas + _shared.aggregators + _shared.rebate;
             total += uint256(pool.operators) + pool.aggregators + pool.protocol;
-            total += uint256(payout.pool.operators) + payout.pool.aggregators + payout.pool.protocol - payout.paid;
+            total += uint256(payout.pool.operators) + payout.pool.aggregators + payout.pool.protocol;
         }
     }
 }
 
-/// @title Steps of the solvency of AtCostVault: a call changes the ether held by exactly as much as the debts
+/// @title Whole calls of AtCostVault: a call changes the ether held by exactly as much as the debts
 /// @notice The code is the build that the package deploys, and this contract is its state machine. Each step starts
-/// from any storage: any balances, budgets, allowances, prices and earnings. The steps are NOT a complete induction.
+/// from any storage: any balances, budgets, allowances, prices and earnings.
+/// VaultFunds.t.sol proves solvency. These theorems add, for some calls, that no ether is left without an owner.
 /// Assumed: the payer, the recipient and the treasury are distinct accounts without code, and `draw` is called by a
 /// contract that does not reenter; the time is fixed; there is no pricer; a start has one phase and no stream; a call
 /// changes no debt other than those in `OpenBooks.owed`.
-/// Unproven: `settle`, `settleSigners`, `payGas`, `recount`, `payOut`, `correct`, `forfeit`, a timeout that a balance pays
-/// for, a refund that reimburses or returns a rebate, and the overdraft's limit of three budgets. Their chains of minimums
-/// and shares are too slow for the solver. test/invariant/AtCost.t.sol tests the vault with an honest machine. With a
-/// hostile machine the vault is not solvent: see test/unit/HostileUpgrade.t.sol.
+/// The chains of minimums and shares in the other calls are too slow for the solver. The invariant tests check them.
 contract AtCostVaultProof is Test {
     SymbolicVm private constant symbolic = SymbolicVm(address(vm));
 
@@ -172,7 +170,7 @@ contract AtCostVaultProof is Test {
     }
 
     function check_an_executions_end_keeps_the_vault_solvent(
-        uint72 fees,
+        int72 fees,
         uint64 gas,
         bool isFromBalance,
         uint8 streams,
@@ -182,9 +180,9 @@ contract AtCostVaultProof is Test {
         close();
     }
 
-    /// @notice Assumes that the escrow has not returned before, that no rebate paid its fees, and that nobody is
-    /// reimbursed. A hostile machine can break the first assumption.
-    function check_a_refund_keeps_the_vault_solvent(uint72 fees, uint64 gas, bool isFromBalance) public {
+    /// @notice Assumes that no rebate paid the escrow's fees, and that nobody is reimbursed. The escrow may have
+    /// returned before.
+    function check_a_refund_keeps_the_vault_solvent(int72 fees, uint64 gas, bool isFromBalance) public {
         books.setHeldEscrow(fees, gas, isFromBalance);
         refund();
     }
@@ -196,7 +194,7 @@ contract AtCostVaultProof is Test {
     }
 
     /// @notice Assumes that the execution was paid with ether, and that the timeout does not end it.
-    function check_a_reimbursed_timeout_keeps_the_vault_solvent(uint72 fees, uint64 gas) public {
+    function check_a_reimbursed_timeout_keeps_the_vault_solvent(int72 fees, uint64 gas) public {
         books.setEscrow(fees, gas, false, 0, 0);
         timeOut();
     }

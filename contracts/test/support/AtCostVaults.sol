@@ -29,6 +29,8 @@ abstract contract AtCostVaults is MeteredStreams {
     uint256 internal constant PAYOUT_GAS = 250_000;
     uint256 internal constant BALANCE = 1 ether;
     uint80 internal constant BUDGET = 0.1 ether;
+    string internal constant RELEASE_080 = "4362441f";
+    string internal constant RELEASE_090 = "e86bcb3c";
 
     /// @dev The vault's address, typed as each of its modules.
     AtCostVault internal atCost;
@@ -69,18 +71,50 @@ abstract contract AtCostVaults is MeteredStreams {
         for (uint256 i = 0; i < MEMBERS; ++i) {
             accounts.push(operatorAt(i));
         }
-        money.deal(payer, BALANCE);
-        vm.prank(payer);
-        atCost.setBudget{value: BALANCE}(BUDGET);
+        fundPayer();
     }
 
     function deployVault(address registrar) internal {
         address first = deployed("VaultStarts", abi.encode(machine));
         address second = deployed("VaultRecounts", abi.encode(machine));
         address third = deployed("VaultPayouts", abi.encode(machine, registrar));
-        address made = deployed("AtCostVault", abi.encode(machine, first, second, third));
-        (atCost, starts) = (AtCostVault(payable(made)), VaultStarts(made));
-        (recounts, payouts) = (VaultRecounts(made), VaultPayouts(made));
+        _useVault(deployed("AtCostVault", abi.encode(machine, first, second, third)));
+    }
+
+    /// @dev Replaces the vault with that of a release, in which the payer gets the same balance and budget.
+    function useReleasedVault(string memory release) internal {
+        address first = _released(release, "VaultStarts", abi.encode(machine));
+        address second = _released(release, "VaultRecounts", abi.encode(machine));
+        address third = _released(RELEASE_080, "VaultPayouts", abi.encode(machine, table));
+        _useVault(_released(release, "AtCostVault", abi.encode(machine, first, second, third)));
+        starts.setTerms(usualTerms());
+        machine.setFeeVault(address(atCost));
+        fundPayer();
+    }
+
+    function fundPayer() internal {
+        money.deal(payer, BALANCE);
+        vm.prank(payer);
+        atCost.setBudget{value: BALANCE}(BUDGET);
+    }
+
+    function _useVault(address made) private {
+        atCost = AtCostVault(payable(made));
+        starts = VaultStarts(made);
+        recounts = VaultRecounts(made);
+        payouts = VaultPayouts(made);
+    }
+
+    function _released(string memory release, string memory name, bytes memory arguments)
+        private
+        returns (address made)
+    {
+        string memory path = string.concat("../hourglass/chain/released/", release, "/", name, ".json");
+        bytes memory code = bytes.concat(vm.parseJsonBytes(vm.readFile(path), ".bytecode"), arguments);
+        assembly ("memory-safe") {
+            made := create(0, add(code, 0x20), mload(code))
+        }
+        vm.assertTrue(made != address(0), "created");
     }
 
     function usualTerms() internal pure returns (AtCost.Terms memory terms) {
@@ -221,8 +255,12 @@ abstract contract AtCostVaults is MeteredStreams {
     }
 
     function assertSolvent() internal view {
-        (uint256 owed, uint256 rebate) = payouts.sharedFunds();
-        owed += rebate;
+        vm.assertEq(address(atCost).balance, debts(), "the vault holds exactly what it owes");
+    }
+
+    function debts() internal view returns (uint256 owed) {
+        (uint256 aggregators, uint256 rebate) = payouts.sharedFunds();
+        owed = aggregators + rebate;
         for (uint256 i = 0; i < accounts.length; ++i) {
             owed += balanceOf(accounts[i]);
         }
@@ -236,6 +274,5 @@ abstract contract AtCostVaults is MeteredStreams {
         for (uint256 i = 0; i < reports.length; ++i) {
             owed += withheldIn(abi.decode(reports[i], (AtCost.AbsenceReport)));
         }
-        vm.assertEq(address(atCost).balance, owed, "the vault holds exactly what it owes");
     }
 }

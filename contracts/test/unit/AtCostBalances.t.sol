@@ -158,7 +158,7 @@ contract AtCostBalancesTest is AtCostVaults {
 
     function test_aLongStreamNeedsABudgetForOneDayOfTicks() external solvent {
         Types.PhaseDefinition memory phase = stream(1 hours);
-        phase.timeout = 5 days;
+        phase.timeout = 2 days;
         bytes32 workflow = registered(one(phase));
         uint256 aDay = FEE + 24 * (50_000 gwei + 1 hours * 1_000 gwei);
         _setBudget(aDay - 1);
@@ -259,9 +259,11 @@ contract AtCostBalancesTest is AtCostVaults {
         vm.assertEq(atCost.payGas(payer, caller, 100_000, 0), 0, "not sponsored");
         _sponsor();
         vm.assertEq(atCost.payGas(payer, payer, 100_000, 0), 0, "the payer itself");
+        vm.prank(address(this), caller);
         uint256 paid = atCost.payGas(payer, caller, 1_000_000, 0);
         vm.assertTrue(paid > 800_000 * GAS_PRICE && paid < 830_000 * GAS_PRICE, "four fifths");
         vm.assertEq(spentToday(), caller.balance, "a third party's last fifth is not charged");
+        vm.prank(address(this), caller);
         vm.assertTrue(atCost.payGas(payer, caller, 1_000_000, 0) < 30_000 * GAS_PRICE, "no gas is paid twice");
         resultBy(listed[0], fromBalance(action), 0);
         paid = atCost.payGas(payer, listed[0], 1_000_000, atCost.gasPaidBack());

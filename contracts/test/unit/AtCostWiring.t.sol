@@ -2,6 +2,7 @@
 pragma solidity ^0.8.30;
 
 import {IAccessControl} from "@openzeppelin/contracts/access/IAccessControl.sol";
+import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 
 import {CoverAccount} from "../../src/adapters/CoverAccount.sol";
 import {ExecutionCover} from "../../src/adapters/ExecutionCover.sol";
@@ -25,11 +26,6 @@ interface KeysVm {
 contract AtCostWiringTest is AtCostVaults {
     function setUp() public {
         setUpAtCost();
-    }
-
-    /// @dev Makes the test contract look like a RenewalAccount.
-    function renewedUnder(bytes32, bytes32) external pure returns (uint32) {
-        return 0;
     }
 
     // ── Terms ────────────────────────────────────────────────────────────────────────────────────────
@@ -125,7 +121,7 @@ contract AtCostWiringTest is AtCostVaults {
     // ── Contracts that start executions ──────────────────────────────────────────────────────────────
 
     function test_aggregatorsEarnNothingFromARenewal() external solvent {
-        bytes32 id = _startInTransactionOf(listed[1], watch);
+        bytes32 id = _startInTransactionOf(listed[1], _renewalAccount(address(machine)), watch);
         skip(95);
         vm.assertTrue(resultBy(listed[0], id, 0) > 0, "gas is reimbursed");
         vm.assertEq(openPool().aggregators, 0, "no share and no margin");
@@ -143,10 +139,11 @@ contract AtCostWiringTest is AtCostVaults {
 
     function test_aRenewalDoesNotRaiseWhatTheAggregatorsGetFromAPayout() external {
         resultBy(listed[0], fromBalance(action), 0);
+        address account = _renewalAccount(address(machine));
         uint256[2] memory received;
         for (uint256 i = 0; i < received.length; ++i) {
             uint256 snapshot = vm.snapshotState();
-            if (i == 1) resultBy(listed[0], _startInTransactionOf(listed[0], watch), 0);
+            if (i == 1) resultBy(listed[0], _startInTransactionOf(listed[0], account, watch), 0);
             skip(7 days);
             money.deal(listed[0], 0);
             payOutBy(listed[0], tables[0], pageOf(tables[0]));
@@ -157,9 +154,30 @@ contract AtCostWiringTest is AtCostVaults {
     }
 
     function test_anInitiatorCannotAvoidTheMarginByPosingAsARenewalAccount() external solvent {
-        resultBy(listed[0], _startInTransactionOf(caller, watch), 0);
-        resultBy(listed[0], _startInTransactionOf(listed[1], action), 0);
+        address account = _renewalAccount(address(machine));
+        resultBy(listed[0], _startInTransactionOf(caller, account, watch), 0);
+        resultBy(listed[0], _startInTransactionOf(listed[1], account, action), 0);
         vm.assertEq(totalOf(openPool()), 2 * (FEE + MARGIN) + TICK, "both pay the margin");
+    }
+
+    function test_onlyACloneOfTheUnchangedRenewalAccountOfThisMachineRenews() external solvent {
+        address implementation = deployed("RenewalAccount", abi.encode(machine, caller, caller));
+        bytes memory code = implementation.code;
+        code[100] ^= 0x01;
+        vm.etch(named("changed implementation"), code);
+        code = Clones.clone(implementation).code;
+        code[code.length - 1] ^= 0x01;
+        vm.etch(named("changed clone"), code);
+        address[4] memory imitations = [
+            Clones.clone(named("changed implementation")),
+            named("changed clone"),
+            _renewalAccount(named("another machine")),
+            Clones.clone(address(this))
+        ];
+        for (uint256 i = 0; i < imitations.length; ++i) {
+            resultBy(listed[0], _startInTransactionOf(listed[1], imitations[i], watch), 0);
+        }
+        vm.assertEq(totalOf(openPool()), imitations.length * (FEE + TICK + MARGIN), "each pays the margin");
     }
 
     function test_anInsuredExecutionThatFailsPaysOutAndReturnsItsFee() external solvent {
@@ -304,9 +322,18 @@ contract AtCostWiringTest is AtCostVaults {
         return total - GAS_DEPOSIT;
     }
 
-    function _startInTransactionOf(address origin, bytes32 workflow) private returns (bytes32 id) {
-        money.deal(address(this), 0.1 ether);
-        vm.prank(address(this), origin);
+    function _renewalAccount(address served) private returns (address) {
+        return Clones.clone(deployed("RenewalAccount", abi.encode(served, caller, caller)));
+    }
+
+    function _startInTransactionOf(address origin, address initiator, bytes32 workflow) private returns (bytes32 id) {
+        bool isKnown = false;
+        for (uint256 i = 0; i < accounts.length; ++i) {
+            isKnown = isKnown || accounts[i] == initiator;
+        }
+        if (!isKnown) accounts.push(initiator);
+        money.deal(initiator, 0.1 ether);
+        vm.prank(initiator, origin);
         executions.push(id = machine.executeWorkflow{value: 0.1 ether}(workflow, ""));
     }
 }

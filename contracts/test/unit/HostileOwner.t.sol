@@ -42,35 +42,36 @@ contract HostileOwnerTest is AtCostVaults {
 
     // ── Deferred recounts ────────────────────────────────────────────────────────────────────────────
 
-    /// @dev A timeout frees the budget for the next start, and a recount checks no budget. Only the balance limits this.
-    function test_deferredRecountsTakeAlmostABudgetForEachScheduledStream() external solvent {
+    /// @dev A timeout frees the budget for the next start, and a recount checks no budget. The held locks limit this.
+    function test_deferredRecountsOfScheduledStreamsStayWithinThreeBudgets() external solvent {
         _scheduleExpensiveStreams(1);
-        uint256 midnight = nextMidnight();
-        for (uint256 i = 0; i < 10; ++i) {
+        for (uint256 i = 0; i < 3; ++i) {
             bytes32 id = _start();
             skip(START_INTERVAL);
             _timeOut(id);
         }
-        _expectNoScheduledStart(AtCost.BalanceTooLow.selector);
+        _expectNoScheduledStart(AtCost.BudgetSpent.selector);
         for (uint256 i = 0; i < executions.length; ++i) {
             _recountAllTicks(listed[0], executions[i]);
         }
-        _assertStreamsCharged(10);
-        vm.assertEq(nextMidnight(), midnight, "within one day");
-        vm.assertEq(openPool().protocol + openPool().aggregators, 10 * STREAM_PRICE * 65 / 100, "the owner's part");
+        _assertStreamsCharged(3);
+        vm.assertEq(openPool().protocol + openPool().aggregators, 3 * STREAM_PRICE * 65 / 100, "the owner's part");
     }
 
-    function test_deferredRecountsOfCancelledStreamsExceedThreeBudgetsToo() external solvent {
+    function test_deferredRecountsOfCancelledStreamsStayWithinThreeBudgets() external solvent {
         _setHostileTerms(0, STREAM_PRICE / ALL_TICKS);
-        for (uint256 i = 0; i < 10; ++i) {
+        for (uint256 i = 0; i < 3; ++i) {
             bytes32 id = fromBalance(watch);
             skip(TIMEOUT - 1);
             cancel(id);
         }
+        sendAs(payer);
+        vm.expectPartialRevert(AtCost.BudgetSpent.selector);
+        machine.executeWorkflow(watch, "");
         for (uint256 i = 0; i < executions.length; ++i) {
             _recountAllTicks(listed[0], executions[i]);
         }
-        _assertStreamsCharged(10);
+        _assertStreamsCharged(3);
     }
 
     function test_promptResultsKeepAScheduleBelowTwoBudgets() external solvent {
@@ -104,10 +105,10 @@ contract HostileOwnerTest is AtCostVaults {
     }
 
     /// @dev Each schedule's first start may use the overdraft, which a timeout frees too.
-    function test_startsAheadOfPromptRecountsTakeAlmostFiveBudgetsFromSeveralSchedules() external solvent {
+    function test_startsAheadOfPromptRecountsKeepSeveralSchedulesBelowThreeBudgets() external solvent {
         _scheduleExpensiveStreams(8);
         _startAheadOfEachRecount();
-        _assertStreamsCharged(5);
+        _assertStreamsCharged(3);
     }
 
     // ── Forfeited earnings ───────────────────────────────────────────────────────────────────────────
@@ -130,6 +131,15 @@ contract HostileOwnerTest is AtCostVaults {
         for (uint256 i = 0; i < MEMBERS; ++i) {
             vm.assertEq(operatorAt(i).balance + balanceOf(operatorAt(i)), 0, "an operator's pay");
         }
+    }
+
+    function test_theOwnerTakesAllForfeitedEarningsByReplacingTheVault() external solvent {
+        uint256 earned = _earnAndListOnlyTheOwner();
+        _payOutAndForfeit();
+        uint256 before = TREASURY.balance;
+        machine.setFeeVault(address(0));
+        starts.setTerms(usualTerms());
+        vm.assertEq(TREASURY.balance - before, earned, "taken");
     }
 
     // ── Steps ────────────────────────────────────────────────────────────────────────────────────────

@@ -11,9 +11,9 @@ import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflo
 import {AtCostVaults} from "../support/AtCostVaults.sol";
 import {HostileMachine, upgradeToHostile} from "../support/HostileMachine.sol";
 
-/// @notice What the state machine's owner can take from an AtCostVault with a malicious upgrade: all of its ether.
-/// @dev The vault trusts its machine. These tests record that limitation, so that the threat model cannot promise more.
-/// A change to the vault that closes one of these routes must change its test and the threat model too.
+/// @notice What the state machine's owner can take from an AtCostVault with a malicious upgrade: three budgets a day
+/// of each balance, the locks of running executions, and unpaid earnings.
+/// @dev A change to the vault that opens or closes one of these routes must change its test and the threat model too.
 contract HostileUpgradeTest is AtCostVaults {
     /// @dev The price of a tick of the invented streams, which tick once a day.
     uint56 private constant DAILY_TICK = 0.001 ether;
@@ -80,51 +80,61 @@ contract HostileUpgradeTest is AtCostVaults {
         vm.assertEq(payer.balance, BALANCE - 3 * BUDGET, "withdrawn");
     }
 
-    // ── Fees: the whole balance ──────────────────────────────────────────────────────────────────────
+    // ── Fees: three budgets a day ────────────────────────────────────────────────────────────────────
 
     /// @dev Admission counts one day of a stream's ticks, and ticks from before today count against no budget.
-    function testFuzz_aBackdatedStreamTakesTheWholeBalance_whateverTheBudget(uint256 budget, uint256 balance)
-        external
-        solvent
-    {
-        _setBudget(bound(budget, DAILY_TICK, 100 ether));
-        balance = bound(balance, BALANCE, 10 ether);
-        atCost.depositTo{value: balance - BALANCE}(payer);
+    function testFuzz_aBackdatedStreamAndInventedGasTakeThreeBudgetsTogether(uint256 budget) external solvent {
+        budget = bound(budget, DAILY_TICK, BALANCE / 4);
+        _setBudget(budget);
         _upgrade();
         _setFees(0, DAILY_TICK);
-        bytes32 workflow = _inventStream((balance - START_WEI) / DAILY_TICK);
+        uint256 ticks = (3 * budget - START_WEI) / DAILY_TICK;
+        _expectNoStart(_inventStream(ticks + 1));
+        bytes32 workflow = _inventStream(ticks);
         bytes32 id = _open(workflow, payer, 0);
         _report(_backdated(workflow));
+        _close(id);
         _claimAllGas(id);
-        vm.assertEq(balanceOf(payer) + lockOf(id), 0, "left to the payer in the same block");
+        vm.assertEq(balanceOf(payer) + lockOf(id), BALANCE - 3 * budget, "left to the payer");
         uint256 asGas = thief.balance;
-        vm.assertEq(asGas + _takePool(), balance, "taken");
+        vm.assertEq(asGas + _takePool(), 3 * budget, "taken");
     }
 
     /// @dev `close` frees the budget for the next start but holds a stream's lock, and `settle` checks no budget for fees.
-    function test_resultsAfterTheEndTakeLockedFeesBeyondTheBudget() external solvent {
+    function test_resultsAfterTheEndTakeAtMostThreeBudgets() external solvent {
         _upgrade();
-        _setFees(uint64(BUDGET), 0);
+        _setFees(uint64(BUDGET * 96 / 100), 0);
         bytes32 workflow = _inventStream(1);
-        for (uint256 i = 0; i < 9; ++i) {
+        for (uint256 i = 0; i < 3; ++i) {
             _close(_open(workflow, payer, 0));
         }
+        _expectNoStart(workflow);
         _report(_running(workflow));
-        for (uint256 i = 0; i < 9; ++i) {
+        for (uint256 i = 0; i < 3; ++i) {
             _settle(executions[i], address(0), 0);
         }
-        vm.assertEq(totalOf(openPool()), 9 * BUDGET, "charged on one day");
+        vm.assertEq(totalOf(openPool()), 3 * (BUDGET * 96 / 100), "charged on one day");
     }
 
-    function test_anExecutionThatNeverEndsKeepsTheBalanceFromItsPayer() external solvent {
+    function test_anExecutionThatNeverEndsKeepsAtMostThreeBudgetsFromItsPayer() external solvent {
         _upgrade();
         _setFees(0, DAILY_TICK);
-        bytes32 id = _open(_inventStream(BALANCE / DAILY_TICK - 1), payer, 0);
+        _expectNoStart(_inventStream(3 * BUDGET / DAILY_TICK));
+        bytes32 id = _open(_inventStream(3 * BUDGET / DAILY_TICK - 1), payer, 0);
         skip(365 days);
         vm.expectPartialRevert(AtCost.RefundNotDue.selector);
         recounts.refund(id);
         vm.prank(payer);
-        vm.assertTrue(atCost.withdraw(ETHER) < DAILY_TICK, "withdrawn");
+        vm.assertTrue(atCost.withdraw(ETHER) > BALANCE - 3 * BUDGET, "withdrawn");
+    }
+
+    function test_aDepositDoesNotRenewWhatCanBeTakenToday() external solvent {
+        bytes32 id = _upgradeAndEndAnExecution();
+        _setFees(0, DAILY_TICK);
+        _close(_open(_inventStream(2 * BUDGET / DAILY_TICK), payer, 0));
+        atCost.depositTo{value: BALANCE}(payer);
+        _claimAllGas(id);
+        vm.assertEq(balanceOf(payer), 2 * BALANCE - 3 * BUDGET, "balance");
     }
 
     // ── Accounts without a budget, locks and earnings ────────────────────────────────────────────────
@@ -161,32 +171,24 @@ contract HostileUpgradeTest is AtCostVaults {
         vm.assertEq(block.timestamp - startedAt, 1 minutes, "duration");
     }
 
-    // ── Insolvency: everybody's ether ────────────────────────────────────────────────────────────────
+    // ── Solvency ─────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev A result after the refund holds the escrow again, and a second refund moves the fees that have already
-    /// returned into the rebate. The rebate then pays fees with ether that belongs to others.
-    function test_aSecondRefundEmptiesTheVault_evenOfAccountsWithoutABudget() external {
+    /// @dev A result after the refund holds the escrow again. In release 0.9.0, a second refund then moved the fees that
+    /// had already returned into the rebate.
+    function test_aSecondRefundReturnsNothing() external solvent {
         atCost.depositTo{value: 5 ether}(saver);
         _forfeitAShare();
-        uint256 ticks = address(atCost).balance / DAILY_TICK - 1;
-        uint256 lock = ticks * DAILY_TICK + 2;
+        (, uint256 rebate) = payouts.sharedFunds();
+        uint256 lock = 5_000 * uint256(DAILY_TICK) + 2;
         _upgrade();
         _setFees(1, DAILY_TICK);
-        bytes32 workflow = _inventStream(ticks);
+        bytes32 workflow = _inventStream(5_000);
         _refundTwice(_open(workflow, thief, lock), workflow);
-
-        bytes32 id = _open(workflow, thief, lock);
-        _report(_backdated(workflow));
-        _settle(id, address(0), 0);
-        _close(id);
-        _takePool();
-
-        vm.assertTrue(address(atCost).balance < 3 * DAILY_TICK, "the vault is empty");
-        vm.assertTrue(thief.balance - 2 * lock > 5 ether + BALANCE - 5 * DAILY_TICK, "the thief's gain");
-        vm.assertEq(balanceOf(saver), 5 ether, "the saver's balance on the books");
+        (, uint256 rebateAfter) = payouts.sharedFunds();
+        vm.assertEq(rebateAfter, rebate - 1, "the rebate has paid one fee");
+        vm.assertEq(thief.balance, lock, "the thief gets only its lock");
         vm.prank(saver);
-        vm.expectPartialRevert(Errors.EtherRefused.selector);
-        atCost.withdraw(ETHER);
+        vm.assertEq(atCost.withdraw(ETHER), 5 ether, "the saver's balance");
     }
 
     // ── Steps ────────────────────────────────────────────────────────────────────────────────────────
@@ -258,6 +260,11 @@ contract HostileUpgradeTest is AtCostVaults {
     function _open(bytes32 workflow, address initiator, uint256 value) private returns (bytes32 id) {
         executions.push(id = keccak256(abi.encode(executions.length)));
         hostile.relay{value: value}(address(atCost), abi.encodeCall(starts.open, (id, workflow, initiator, 1, "")));
+    }
+
+    function _expectNoStart(bytes32 workflow) private {
+        vm.expectPartialRevert(AtCost.BudgetSpent.selector);
+        hostile.relay(address(atCost), abi.encodeCall(starts.open, ("refused", workflow, payer, 1, "")));
     }
 
     function _settle(bytes32 id, address submitter, uint256 gasUsed) private {

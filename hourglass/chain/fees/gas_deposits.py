@@ -13,7 +13,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.streams.feed_updates import KEY_PREFIX_BYTES
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0xE3dd3915B68BbCDe43e7B6da975bf410cFf49e86")
+GAS_DEPOSITS = Address.parse("0x990fd1a9A896152ABE0308Ce0D1d474Aab1461b9")
 """The contract's CREATE2 address, which is the same on every chain."""
 DEPOSITS_FEATURE = "gas_deposits_5"
 """The entry in an aggregator's `features` that says that it knows this address, which is that of the fifth build."""
@@ -26,11 +26,7 @@ GAS_DEPOSITS_0_7 = Address.parse("0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36")
 """The address of release 0.7.0's build, which has no reserves."""
 GAS_DEPOSITS_0_6 = Address.parse("0x3800c32eCd36B919f8c6e5a3367be9eDAAA7dA3c")
 """The address of release 0.6.0's build, which has no relayers' shares and also reimburses padded calls."""
-EARLIER_GAS_DEPOSITS = tuple(
-    address
-    for address in (GAS_DEPOSITS_0_9, GAS_DEPOSITS_0_8, GAS_DEPOSITS_0_7, GAS_DEPOSITS_0_6)
-    if address != GAS_DEPOSITS
-)
+EARLIER_GAS_DEPOSITS = GAS_DEPOSITS_0_9, GAS_DEPOSITS_0_8, GAS_DEPOSITS_0_7, GAS_DEPOSITS_0_6
 MAX_RELAYERS = 16
 WHOLE_BALANCE = 2**256 - 1
 """The amount with which `withdraw` pays out the whole balance."""

@@ -34,6 +34,19 @@ def test_every_guarantee_of_the_manual_has_a_row_with_a_test_in_the_register() -
     assert {label for label, row in rows if NAMED.search(row)} == set(labels)
 
 
+def test_every_row_of_the_threat_models_table_of_money_has_tests_in_the_register() -> None:
+    def rows_of(page: str) -> list[str]:
+        section = page.partition("# Who can take whose money\n")[2].partition("\n#")[0]
+        return [line for line in section.splitlines() if line.startswith("| ")][1:]
+
+    threats, tested = rows_of((ROOT / "docs" / "security.md").read_text("utf-8")), rows_of(REGISTER)
+    assert threats
+    for threat, row in zip(threats, tested, strict=True):
+        money = threat.split("|")[1].strip()
+        assert not money or row.split("|")[1].split()[1] in money
+        assert re.search(r"`(test|testFuzz|invariant)_", row)
+
+
 @pytest.mark.parametrize("page", ["security", "guarantees"])
 def test_the_security_pages_leave_test_names_to_the_register(page: str) -> None:
     assert NAMED.findall((ROOT / "docs" / f"{page}.md").read_text("utf-8")) == []

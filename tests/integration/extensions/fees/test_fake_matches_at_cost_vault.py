@@ -136,7 +136,7 @@ class Scene:
 
     async def recount(self, stream: StreamId, counts: Mapping[int, int]) -> CallContract:
         """Build a recount from the certified count of each tick."""
-        chain, view = self.world.chain, await self.world.view(stream.execution, FIRST)
+        chain, view = self.world.chain, await self.world.view(stream.execution, stream.phase)
         table, ticks = await chain.operator_table(view.operator_set, view.reference_timestamp), []
         for tick, count in counts.items():
             value = StreamValue(view.started_at, count, bytes(32)).encode()
@@ -328,6 +328,28 @@ async def a_quiet_schedule_starts_and_delivers_from_the_overdraft(scene: Scene) 
     await scene.reverts("BudgetSpent", start, AGGREGATOR)
 
 
+async def locks_stay_within_three_budgets_and_each_recounter_is_repaid(scene: Scene) -> None:
+    world = scene.world
+    twins = await world.register_workflow(WorkflowDefinition("twins", (WATCH, replace(WATCH, name="other"))))
+    await scene.send(scene.call("setBudget", ETHER, value=9 * ETHER))
+    stream = await scene.start(twins)
+    await world.advance(7 * INTERVAL_S + 100)
+    await scene.submit(stream, FIRST)
+    await scene.send(CancelExecution(stream.execution))
+    await scene.send(await scene.recount(stream, {}), OTHER)
+    for count in (1, 2):
+        await scene.send(await scene.recount(replace(stream, phase=SECOND), {count: count}), OUTSIDER)
+    for _ in range(2):
+        await scene.send(CancelExecution((await scene.start(twins)).execution))
+    await scene.send(scene.call("deposit", value=ETHER))
+    await scene.reverts("BudgetSpent", ExecuteWorkflow(twins, b""))
+    await scene.read("coverOf", stream.execution)
+    await world.advance(HOUR + 100)
+    await scene.send(Recounts(scene.vault).build_refund_call(stream.execution), OUTSIDER)
+    assert ("GasPaid", "an ID", OTHER.address.hex()) in [entry[:3] for entry in scene.transcript[-5:]]
+    await scene.start(twins)
+
+
 @pytest.mark.parametrize(
     "script",
     [
@@ -335,6 +357,7 @@ async def a_quiet_schedule_starts_and_delivers_from_the_overdraft(scene: Scene) 
         streams_are_recounted_and_refunded,
         a_recount_returns_rebated_fees_to_the_rebate,
         a_quiet_schedule_starts_and_delivers_from_the_overdraft,
+        locks_stay_within_three_budgets_and_each_recounter_is_repaid,
     ],
 )
 async def test_the_fake_and_the_contract_have_the_same_transcript(

@@ -1,4 +1,4 @@
-"""The moves between the fake vault's accounts, escrows and pools, as in `VaultLedger` and `VaultBalances`. No I/O."""
+"""The moves between the fake vault's accounts, escrows and pools, as in `VaultFunds` and `VaultLedger`. No I/O."""
 
 from dataclasses import astuple, dataclass, replace
 from typing import Any
@@ -74,6 +74,24 @@ class Balances:
         )
         self.put("accounts", address, changed)
 
+    def debit(self, payer: Address, amount: int) -> None:
+        """Take from a balance that has a budget. Raises RevertedError beyond three budgets a day."""
+        account = self.vault.account(payer)
+        if amount > account.debitable(self.today):
+            raise revert_error("BudgetSpent", amount, account.debitable(self.today))
+        fallen = account.fallen_on(self.today) + amount
+        changed = replace(account, balance=account.balance - amount, fallen=fallen, debit_day=self.today)
+        self.put("accounts", payer, changed)
+
+    def _add_outside_debit(self, payer: Address, amount: int) -> None:
+        """Change a balance without a check. The change counts only if the day has had a debit."""
+        account = self.vault.account(payer)
+        self.put(
+            "accounts",
+            payer,
+            replace(account, balance=account.balance + amount, fallen=account.fallen - amount),
+        )
+
     def credit(self, account: Address, amount: int) -> None:
         """Add to an account's balance."""
         if amount:
@@ -100,6 +118,8 @@ class Balances:
         """Send an account its whole balance, and return the amount."""
         if amount := self.vault.account(account).balance:
             self.withdraw(account, account, amount)
+            emptied = self.vault.account(account)
+            self.put("accounts", account, replace(emptied, fallen=max(emptied.fallen, 0)))
         return amount
 
     # ── Spenders ──────────────────────────────────────────────────────────────────────────────────────
@@ -110,7 +130,7 @@ class Balances:
             raise revert_error("BalanceTooLow", amount, balance)
         available = self.vault.available(payer, spender, self.today)
         if self.vault.overdrawer == (spender, self.call.now):
-            available = self.vault.account(payer).limit_to_finish(self.today)
+            available = self.available_to_finish(payer)
             self.change(overdrawer=None)
         if amount > available:
             raise revert_error("BudgetSpent", amount, available)
@@ -125,6 +145,8 @@ class Balances:
             available = self.available_to_finish(payer)
         if not available or sender == payer:
             return
+        if sender in self.vault.active_on:
+            cost = min(cost, available)
         amount = min(max(cost - cost // REFUND_QUOTIENT, 1), available)
         kept = (
             min(max(cost // REFUND_QUOTIENT, 1), available - amount) if sender in self.vault.active_on else 0
@@ -135,7 +157,8 @@ class Balances:
 
     def available_to_finish(self, payer: Address) -> int:
         """Return what a balance can pay today for work that has started."""
-        return min(self.vault.account(payer).balance, self.vault.account(payer).limit_to_finish(self.today))
+        account = self.vault.account(payer)
+        return min(account.debitable(self.today), account.limit_to_finish(self.today))
 
     def count_spending_by(self, payer: Address, spender: Address, amount: int) -> None:
         """Add to a spender's total of today."""
@@ -144,7 +167,11 @@ class Balances:
         self.put("allowances", (payer, spender), replace(allowance, spent=spent, day=self.today))
 
     def _spend_allowance(self, payer: Address, spender: Address, amount: int) -> None:
-        self.adjust(payer, balance=-amount, spent=amount)
+        if self.vault.account(payer).budget:
+            self.debit(payer, amount)
+        else:
+            self._add_outside_debit(payer, -amount)
+        self.adjust(payer, spent=amount)
         if not self.vault.allowance(payer, spender).is_sponsored:
             self.count_spending_by(payer, spender, amount)
         self.log("Spent", payer=payer, spender=spender, recipient=self.call.sender, amount=amount)
@@ -184,7 +211,8 @@ class Balances:
         if not escrow.is_from_balance or taken == amount:
             return taken
         more = min(amount - taken, self.available_to_finish(escrow.payer))
-        self.adjust(escrow.payer, balance=-more, spent=more)
+        self.debit(escrow.payer, more)
+        self.adjust(escrow.payer, spent=more)
         return taken + more
 
     def charge_fees(self, execution: ExecutionId, table: PoolTable, wanted: int, earlier: int) -> int:
@@ -222,9 +250,15 @@ class Balances:
         self.change_escrow(execution, fees=0, gas=0, refundable_fees=escrow.refundable_fees - escrow.fees)
         self.log("EscrowReturned", executionId=execution, payer=escrow.payer, amount=amount)
         if escrow.is_from_balance:
-            self.adjust(escrow.payer, balance=amount)
+            self._add_outside_debit(escrow.payer, amount)
         else:
             self.give(escrow.payer, amount)
+
+    def release_rebate_if_replaced(self) -> None:
+        """Send the rebate to the AVS if the vault gets no more executions."""
+        if not self.vault.is_installed and (rebate := self.vault.rebate):
+            self.change(rebate=0)
+            self.give(self.vault.terms[-1].protocol_recipient, rebate)
 
     def table_of(self, execution: ExecutionId, phase: PhaseIndex) -> PoolTable:
         """Return the table of a phase's latest attempt."""

@@ -114,6 +114,7 @@ def _set_terms(books: Balances, terms: Terms) -> None:
         raise revert_error("TermsOutOfRange")
     books.log("TermsSet", termsId=len(books.vault.terms), terms=terms.as_struct())
     books.change(terms=(*books.vault.terms, terms))
+    books.release_rebate_if_replaced()
 
 
 def _read(books: Executions, function: str, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -186,7 +187,7 @@ def _read_escrow(books: Balances, function: str, execution_id: ExecutionId) -> t
         return (0, 0) if function == "coverOf" else ((ZERO_ADDRESS, ZERO_ADDRESS, 0, 0, 0, 0),)
     terms, account = books.terms_of(execution_id), books.vault.account(escrow.payer)
     if function == "coverOf":
-        more = min(account.balance, max(account.limit_to_finish(books.today) - escrow.gas, 0))
+        more = min(account.debitable(books.today), max(account.limit_to_finish(books.today) - escrow.gas, 0))
         return escrow.gas + (more if escrow.is_from_balance else 0), terms.max_gas_price_wei
     execution, workflow = books.call.execution_and_workflow(execution_id, PhaseIndex(0))
     phases = map(PhaseIndex, range(len(workflow.definition.phases)))

@@ -68,7 +68,8 @@ class Executions(Balances):
             if payer != initiator:
                 self.count_spending_by(payer, initiator, estimate)
             self.change(overdrawer=(initiator, self.call.now) if may_overdraw else None)
-            self.adjust(payer, balance=-fees - gas, running=running)
+            self.debit(payer, fees + gas)
+            self.adjust(payer, running=running)
         elif value_wei < terms.quote(definition):
             raise revert_error("FeeNotPaid", terms.quote(definition), value_wei)
         else:
@@ -95,13 +96,15 @@ class Executions(Balances):
         running, estimate = -(-(day_fees + gas) // RUNNING_UNIT) * RUNNING_UNIT, needed + day_fees
         overdraft = overdraft_left(account.budget, account.spent_on(self.today), account.running)
         fits = estimate <= account.budget and running + LOCKED_START_GAS * price <= overdraft
-        if fits and self._is_quiet(payer, initiator):
-            return Admission(gas, running, estimate, True)
-        if needed > account.budget_left(self.today):
-            raise revert_error("BudgetSpent", needed, account.budget_left(self.today))
-        if (needed := account.running + running if account.running else day_fees) > account.budget:
-            raise revert_error("TooManyRunning", account.budget, needed)
-        return Admission(gas, running, estimate, False)
+        if not (may_overdraw := fits and self._is_quiet(payer, initiator)):
+            if needed > account.budget_left(self.today):
+                raise revert_error("BudgetSpent", needed, account.budget_left(self.today))
+            if (needed := account.running + running if account.running else day_fees) > account.budget:
+                raise revert_error("TooManyRunning", account.budget, needed)
+        needed = terms.most_fees(definition) + gas + LOCKED_START_GAS * price
+        if needed > account.debitable(self.today):
+            raise revert_error("BudgetSpent", needed, account.debitable(self.today))
+        return Admission(gas, running, estimate, may_overdraw)
 
     def _is_quiet(self, payer: Address, initiator: Address) -> bool:
         vault, allowance = self.vault, self.vault.allowance(payer, initiator)

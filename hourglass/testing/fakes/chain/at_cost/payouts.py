@@ -124,6 +124,7 @@ class Payouts(Balances):
         cost = min(amount, cost) if self.is_aggregator else 0
         self.change(rebate=self.vault.rebate + amount - cost)
         self.give(self.call.sender, cost)
+        self.release_rebate_if_replaced()
 
     def _open_absences(self, report: AbsenceReport, is_in_time: bool) -> tuple[Absence, ...]:
         stored = self.vault.reports.get(id_of(report))
@@ -167,6 +168,7 @@ class Payouts(Balances):
         amount = rest.aggregators + rest.operators + vault.for_aggregators
         self.log("PoolPaid", pool=table.key, sinceDay=rest.since_day)
         self._pay_share(table.key, vault.terms[-1].protocol_recipient, rest.protocol)
+        self.release_rebate_if_replaced()
         active = [
             each for each in listed if vault.active_on.get(each, 0) + ACTIVE_DAYS >= self.today
         ] or listed

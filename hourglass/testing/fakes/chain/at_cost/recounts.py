@@ -69,9 +69,11 @@ class Recounts(Balances):
         escrow = self.vault.escrows.get(execution)
         if escrow is None or not 0 < escrow.refund_due_at <= self.call.now:
             raise revert_error("RefundNotDue", 0 if escrow is None else escrow.refund_due_at)
-        self.change_escrow(execution, is_held=False, owed=0)
-        if escrow.owed:
-            self._pay_from_refund(execution, escrow.recounter, escrow.owed)
+        self.change_escrow(execution, is_held=False, owed={})
+        for stream in sorted(escrow.owed, key=lambda lowered: lowered.phase):
+            recounter, amount = escrow.owed[stream]
+            if amount:
+                self._pay_from_refund(execution, recounter, amount)
         cost = self.use_gas(REFUND_GAS, self.terms_of(execution))
         if self.is_aggregator:
             self._pay_from_refund(execution, self.call.sender, cost)
@@ -79,6 +81,7 @@ class Recounts(Balances):
             self.change_escrow(execution, fees=escrow.refundable_fees)
             self.change(rebate=self.vault.rebate + rebate)
             self.log("RebateReturned", executionId=execution, amount=rebate)
+            self.release_rebate_if_replaced()
         self.return_escrow(execution)
 
     def charge_of(self, stream: StreamId) -> Charge:
@@ -152,8 +155,8 @@ class Recounts(Balances):
         if not moved:
             raise revert_error("NothingToRecount", charge.ticks)
         self._log_recount(stream, counted, moved)
-        if charge.is_recounted:
-            self.change_escrow(stream.execution, owed=0)
+        owed = self.escrow(stream.execution).owed
+        self.change_escrow(stream.execution, owed={other: owed[other] for other in owed if other != stream})
         return moved
 
     def _lower(self, stream: StreamId, table: PoolTable, charge: Charge, counted: int, cost: int) -> None:
@@ -172,9 +175,8 @@ class Recounts(Balances):
         self.count_spending(execution, -min(moved, max(paid - charge.earlier_ticks * charge.tick_price, 0)))
         self._log_recount(stream, counted, -moved)
         self.hold(execution)
-        if not escrow.owed or escrow.recounter == self.call.sender:
-            owed = escrow.owed + min(moved, cost) // GWEI * GWEI
-            self.change_escrow(execution, recounter=self.call.sender, owed=owed)
+        debt = self.call.sender, min(moved, cost) // GWEI * GWEI
+        self.change_escrow(execution, owed={**escrow.owed, stream: debt})
 
     def _log_recount(self, stream: StreamId, ticks: int, change: int) -> None:
         fields = {"phaseIndex": stream.phase, "attempt": stream.attempt, "ticks": ticks, "change": change}

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from hourglass.chain.fees.pools import Absence, PoolTable, StreamId
-from hourglass.chain.fees.terms import Terms, overdraft_left
-from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
+from hourglass.chain.fees.terms import MAX_BUDGETS_PER_DAY, Terms, overdraft_left
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex
 
 CONTRACT = "AtCostVault"
 AT_COST_VAULT = Address(b"\xf7" * ADDRESS_BYTES)
@@ -33,6 +33,17 @@ class Account:
     """The day to which `spent` belongs."""
     running: int = 0
     """The most that the account's running executions can cost in a day."""
+    fallen: int = 0
+    """By how much the balance has fallen since the first debit of `debit_day`, apart from deposits and withdrawals."""
+    debit_day: int = 0
+
+    def fallen_on(self, day: int) -> int:
+        """Return what counts against the three budgets of this day."""
+        return self.fallen if self.debit_day == day else 0
+
+    def debitable(self, day: int) -> int:
+        """Return the most that can still leave the balance on this day."""
+        return min(self.balance, max(MAX_BUDGETS_PER_DAY * self.budget - self.fallen_on(day), 0))
 
     def spent_on(self, day: int) -> int:
         """Return what counts against the budget of this day."""
@@ -81,9 +92,8 @@ class Escrow:
     ended_at: int = 0
     """Set only if the escrow was held at the execution's end."""
     held_until: int = 0
-    recounter: Address = ZERO_ADDRESS
-    owed: int = 0
-    """The amount that the refund pays to `recounter`."""
+    owed: Mapping[StreamId, tuple[Address, int]] = field(default_factory=dict)
+    """The sender of each recount that lowered a charge, and the amount that the refund pays it."""
     result_times: Mapping[PhaseIndex, int] = field(default_factory=dict)
 
     @property
@@ -180,7 +190,7 @@ class VaultState:
         account, allowance = self.account(payer), self.allowance(payer, spender)
         limits = [account.balance]
         if allowance.is_sponsored or account.budget:
-            limits.append(account.budget_left(day))
+            limits += account.budget_left(day), account.debitable(day)
         if not allowance.is_sponsored:
             limits.append(max(allowance.per_day - allowance.spent_on(day), 0))
         return min(limits)

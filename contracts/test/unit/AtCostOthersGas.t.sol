@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+import {Deliveries} from "../../src/Deliveries.sol";
+import {CertifiedResult} from "../../src/interfaces/IResultConsumer.sol";
+import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
+import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {AtCostVaults} from "../support/AtCostVaults.sol";
+
+/// @title A consumer that uses a million gas for each result, and then makes one call of its owner's choice
+contract BusyConsumer {
+    address private target;
+    uint256 private value;
+    bytes private data;
+    bytes public response;
+
+    receive() external payable {}
+
+    function afterwards(address target_, uint256 value_, bytes calldata data_) external {
+        target = target_;
+        value = value_;
+        data = data_;
+    }
+
+    function onResult(CertifiedResult calldata) external {
+        for (uint256 until = gasleft() - 1_000_000; gasleft() > until;) {}
+        if (target == address(0)) return;
+        bool success;
+        (success, response) = target.call{value: value}(data);
+        require(success);
+    }
+
+    function supportsInterface(bytes4 id) external pure returns (bool) {
+        return id != 0xffffffff;
+    }
+
+    /// @dev The view by which released vaults recognize a renewal account.
+    function renewedUnder(bytes32, bytes32) external pure returns (uint32) {
+        return 0;
+    }
+}
+
+/// @notice A consumer runs in its deliverer's transaction, but can neither erase nor take what that sender is owed.
+contract AtCostConsumersTest is AtCostVaults {
+    /// @dev Four fifths of the consumer's own gas.
+    uint256 private constant LEAST_PAID = 800_000 * GAS_PRICE;
+
+    Deliveries private deliveries;
+    BusyConsumer private consumer;
+
+    function setUp() public {
+        setUpAtCost();
+        deliveries = Deliveries(deployed("Deliveries", abi.encode(machine)));
+        consumer = new BusyConsumer();
+        accounts.push(address(consumer));
+        deliveries.setConsumer(action, 0, address(consumer), 5_000_000);
+        address[] memory spenders = new address[](1);
+        spenders[0] = address(deliveries);
+        atCost.setBudget{value: BUDGET}(BUDGET);
+        atCost.sponsor(spenders);
+        resultBy(listed[0], fromBalance(action), 0);
+    }
+
+    function test_aPaymentBetweenFriendsErasesNothing() external solvent {
+        _payGasDuringDelivery(address(consumer), 0.01 ether);
+        vm.assertTrue(_deliver() > LEAST_PAID, "the deliverer's gas");
+        vm.assertEq(balanceOf(caller) + balanceOf(address(consumer)), 0.01 ether, "the friends lose nothing");
+    }
+
+    /// @dev The friend's allowance makes the payment a partial one.
+    function testFuzz_aPaymentToTheDelivererReplacesOnlyWhatItPays(uint256 allowance) external solvent {
+        _payGasDuringDelivery(listed[0], bound(allowance, 1, 1_000_000 * GAS_PRICE));
+        uint256 paid = _deliver();
+        (uint256 toAggregators,) = payouts.sharedFunds();
+        vm.assertTrue(paid > LEAST_PAID && paid < 1_200_000 * GAS_PRICE, "the deliverer's gas, once");
+        vm.assertTrue(toAggregators + 2 >= paid / 4, "the aggregators' fifth");
+    }
+
+    function test_aNestedDeliveryTakesNothingFromTheDeliverer() external solvent {
+        bytes32 other = registered(one(immediate("other")));
+        deliveries.setConsumer(other, 0, address(new BusyConsumer()), 1_200_000);
+        bytes32 id = fromBalance(other);
+        resultBy(caller, id, 0);
+        consumer.afterwards(address(deliveries), 0, abi.encodeCall(deliveries.deliver, (id, 0, 2, RESULT)));
+        vm.assertTrue(_deliver() > 2 * LEAST_PAID, "the gas of both consumers");
+    }
+
+    function test_anotherAggregatorsNestedResultTakesNothingFromTheDeliverer() external solvent {
+        listed[1] = address(consumer);
+        machine.setAggregators(listed);
+        bytes32 id = fromBalance(action);
+        bytes memory certificate = certificateFor(id, 0, 0, RESULT, EVERYBODY);
+        consumer.afterwards(
+            address(machine), 0, abi.encodeCall(machine.submitPhaseResult, (id, 0, 0, RESULT, certificate))
+        );
+        uint256 paid = _deliver();
+        vm.assertTrue(paid > LEAST_PAID + balanceOf(address(consumer)) * 4 / 5, "the result's gas too");
+    }
+
+    function test_aConsumerCannotPoseAsARenewalAccount() external {
+        consumer.afterwards(address(machine), 0.1 ether, abi.encodeCall(machine.executeWorkflow, (watch, "")));
+        money.deal(address(consumer), 0.1 ether);
+        _deliver();
+        uint256 before = openPool().aggregators;
+        skip(TIMEOUT);
+        resultBy(listed[0], abi.decode(consumer.response(), (bytes32)), 0);
+        uint256 expected = (FEE + ALL_TICKS * TICK) * 15 / 100 + MARGIN;
+        vm.assertEq(openPool().aggregators - before, expected, "the aggregators' share and margin");
+    }
+
+    /// @dev A known limit: Deliveries cannot reserve its payment, so aggregators check their receipts.
+    function test_aCreatorThatWithdrawsDuringTheDeliveryDoesNotPay() external solvent {
+        consumer.afterwards(address(this), 0, abi.encodeCall(this.withdrawBalance, ()));
+        vm.assertEq(_deliver(), 0, "the deliverer's gas");
+    }
+
+    function withdrawBalance() external {
+        atCost.withdrawTo(ETHER, caller);
+    }
+
+    function _payGasDuringDelivery(address recipient, uint256 allowance) private {
+        atCost.depositTo{value: allowance}(caller);
+        vm.prank(caller);
+        atCost.allow(address(consumer), uint96(allowance));
+        bytes memory call = abi.encodeCall(atCost.payGas, (caller, recipient, 3_000_000, type(uint256).max));
+        consumer.afterwards(address(atCost), 0, call);
+    }
+
+    /// @return paid The ether that the first aggregator received.
+    function _deliver() private returns (uint256 paid) {
+        uint256 before = listed[0].balance;
+        sendAs(listed[0]);
+        deliveries.deliver(executions[0], 0, 1, RESULT);
+        return listed[0].balance - before;
+    }
+}
+
+/// @notice What happens to one stream of an execution does not affect the recounter of another.
+contract AtCostRecountersTest is AtCostVaults {
+    bytes32 private id;
+
+    function setUp() public {
+        setUpAtCost();
+        Types.PhaseDefinition[] memory phases = new Types.PhaseDefinition[](2);
+        phases[0] = stream(INTERVAL);
+        phases[1] = stream(INTERVAL);
+        phases[1].name = "second";
+        id = fromBalance(registered(phases));
+        skip(595);
+        resultBy(caller, id, 0);
+    }
+
+    function test_raisesOfAnotherStreamLeaveALoweringReimbursed() external solvent {
+        cancel(id);
+        recountBy(listed[1], Meter.StreamId(id, 0, 1), 20, 20);
+        recountBy(caller, Meter.StreamId(id, 1, 1), 1, 1);
+        recountBy(caller, Meter.StreamId(id, 1, 1), 2, 2);
+        _refund();
+        vm.assertTrue(listed[1].balance > 0, "the recounter");
+    }
+
+    function test_twoAggregatorsThatEachLowerAStreamAreBothReimbursed() external solvent {
+        _lowerBothStreams();
+        _refund();
+        vm.assertTrue(listed[0].balance > 0 && listed[1].balance > 0, "both recounters");
+    }
+
+    function test_aCorrectionCancelsOnlyTheFalseLoweringsReimbursement() external solvent {
+        _lowerBothStreams();
+        recountBy(caller, Meter.StreamId(id, 0, 1), 60, 60);
+        _refund();
+        vm.assertTrue(listed[0].balance == 0 && listed[1].balance > 0, "only the honest recounter");
+    }
+
+    function _lowerBothStreams() private {
+        resultBy(caller, id, 1);
+        recountBy(listed[0], Meter.StreamId(id, 0, 1), 20, 20);
+        recountBy(listed[1], Meter.StreamId(id, 1, 1), 20, 20);
+    }
+
+    function _refund() private {
+        skip(WINDOW);
+        recounts.refund(id);
+    }
+}

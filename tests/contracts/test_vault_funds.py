@@ -1,0 +1,132 @@
+"""What the proofs of `VaultFunds` assume about the rest of the vault, checked on the compiler's syntax trees."""
+
+import json
+import re
+from collections.abc import Iterator
+from types import ModuleType
+from typing import Any
+
+import pytest
+from support.folders import ROOT
+
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.common.keccak import keccak
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]  # The first build on a fresh machine.
+
+Node = dict[str, Any]
+CONTRACTS = ROOT / "contracts"
+FUNDS = "src/fees/VaultFunds.sol"
+GUARDED = {
+    "Account": {"balance"},
+    "Budget": {"perDay", "opening", "day"},
+    "Escrow": {"fees", "gas"},
+    "Report": {"withheld"},
+    "Shared": {"aggregators", "rebate"},
+    "Pool": {"operators", "aggregators", "protocol"},
+    "Payout": {"pool"},
+}
+"""The fields that hold a debt or the daily bound, by struct."""
+STORED_STRUCT = re.compile(r"struct \w+\.(\w+) storage (ref|pointer)")
+RAW_WRITES = {"sstore", "tstore", "delegatecall", "callcode", "selfdestruct"}
+
+
+@pytest.fixture(scope="module")
+def trees(compiled: ModuleType) -> dict[str, Node]:
+    """The syntax trees of the vault, its modules and all that they import from this project, by path."""
+    artifacts = (
+        json.loads(path.read_text("utf-8")) for path in (CONTRACTS / "out/vault").glob("*.sol/*.json")
+    )
+    by_path = {artifact["ast"]["absolutePath"]: artifact["ast"] for artifact in artifacts}
+    return {path: tree for path, tree in by_path.items() if path.startswith("src/")}
+
+
+def nodes_of(tree: Any, *kinds: str) -> Iterator[Node]:
+    if isinstance(tree, dict) and tree.get("nodeType") in kinds:
+        yield tree
+    if isinstance(tree, dict | list):
+        for child in tree.values() if isinstance(tree, dict) else tree:
+            yield from nodes_of(child, *kinds)
+
+
+def written_expressions(tree: Node) -> Iterator[Node]:
+    for node in nodes_of(tree, "Assignment", "UnaryOperation"):
+        if node["nodeType"] == "Assignment":
+            yield from components_of(node["leftHandSide"])
+        elif node["operator"] in ("++", "--", "delete"):
+            yield from components_of(node["subExpression"])
+
+
+def components_of(expression: Node) -> Iterator[Node]:
+    if expression["nodeType"] != "TupleExpression":
+        yield expression
+        return
+    for component in filter(None, expression["components"]):
+        yield from components_of(component)
+
+
+def guarded_writes(tree: Node) -> set[str]:
+    """Return the guarded fields that a source writes, and the structs with such fields that it overwrites."""
+    writes = set()
+    for target in written_expressions(tree):
+        whole = STORED_STRUCT.fullmatch(target["typeDescriptions"]["typeString"])
+        # Assigning to a storage pointer changes only the pointer.
+        if whole and whole[2] == "ref" and whole[1] in GUARDED:
+            writes.add(whole[1])
+        if target["nodeType"] == "MemberAccess":
+            owner = STORED_STRUCT.fullmatch(target["expression"]["typeDescriptions"]["typeString"])
+            if owner and target["memberName"] in GUARDED.get(owner[1], ()):
+                writes.add(f"{owner[1]}.{target['memberName']}")
+    return writes
+
+
+def test_only_vault_funds_writes_a_debt_or_the_daily_bound(trees: dict[str, Node]) -> None:
+    writes = {path: fields for path, tree in trees.items() if (fields := guarded_writes(tree))}
+    every_field = {f"{struct}.{field}" for struct, fields in GUARDED.items() for field in fields}
+    assert writes == {FUNDS: every_field - {"Payout.pool"}}
+
+
+def test_no_code_reaches_the_storage_in_another_way(trees: dict[str, Node]) -> None:
+    opcodes = {call["functionName"]["name"] for call in nodes_of(trees, "YulFunctionCall")}
+    assert "call" in opcodes
+    assert not opcodes & RAW_WRITES
+    blocks = nodes_of(trees, "InlineAssembly")
+    assert not [name for block in blocks for name in block["externalReferences"] if name["isSlot"]]
+    delegating = [
+        (path, function["kind"])
+        for path, tree in trees.items()
+        for function in nodes_of(tree, "FunctionDefinition")
+        if any(access["memberName"] == "delegatecall" for access in nodes_of(function, "MemberAccess"))
+    ]
+    assert delegating == [("src/fees/AtCostVault.sol", "fallback")]
+
+
+def test_every_function_of_the_vault_that_changes_state_stays_solvent(trees: dict[str, Node]) -> None:
+    contracts = {contract["id"]: contract for contract in nodes_of(trees, "ContractDefinition")}
+    (vault,) = (contract for contract in contracts.values() if contract["name"] == "AtCostVault")
+    bases = [contracts[base] for base in vault["linearizedBaseContracts"] if base in contracts]
+    unchecked = [
+        function["name"] or function["kind"]
+        for function in nodes_of(bases, "FunctionDefinition")
+        if function["implemented"]
+        and function["kind"] != "constructor"
+        and function["visibility"] in ("public", "external")
+        and function["stateMutability"] not in ("view", "pure")
+        and "staysSolvent" not in [modifier["modifierName"]["name"] for modifier in function["modifiers"]]
+    ]
+    assert unchecked == ["receive"]  # It only reverts.
+
+
+def test_the_vault_recognizes_the_renewal_account_that_the_package_deploys(compiled: ModuleType) -> None:
+    """A new build of `RenewalAccount` needs a new vault. Until then, its renewals would pay the aggregators."""
+    artifact = json.loads((CONTRACTS / "out/RenewalAccount.sol/RenewalAccount.json").read_text("utf-8"))
+    runtime = artifact["deployedBytecode"]
+    code = bytes.fromhex(runtime["object"].removeprefix("0x"))
+    assert code in load_contract("Renewals").bytecode
+    *others, machine = sorted(runtime["immutableReferences"].values(), key=len)
+    source = (CONTRACTS / "src/libraries/RenewalAccounts.sol").read_text("utf-8")
+    assert f"CODE_HASH = 0x{keccak(code).hex()};" in source
+    assert f"CODE_BYTES = {len(code):_};" in source
+    for references in (machine, [reference for immutable in others for reference in immutable]):
+        offsets = sorted(reference["start"] for reference in references)
+        assert 'hex"{}"'.format("".join(f"{offset:04x}" for offset in offsets)) in source
