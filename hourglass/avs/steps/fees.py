@@ -7,6 +7,7 @@ from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
 from hourglass.avs.planning.discovery import current_vault_address
 from hourglass.avs.steps.contracts import state_machine
+from hourglass.chain.contracts.builds import identify_deployment
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.terms import Terms
@@ -27,6 +28,11 @@ LOW_GAS_PRICE_WEI = 100 * 10**9
 SPONSORED_SCHEDULES_NOTE = (
     "Schedules that an author's balance pays for stop at the switch, unless each has its own deposit: `hourglass "
     "schedule deposit`."
+)
+MOVE_BALANCES_NOTE = (
+    "Tell the authors to run `hourglass release publish` in each project while the switch waits in the timelock. That "
+    "funds the new vault, so their services miss no start. Otherwise their sponsored schedules stop at the switch, "
+    "until the author runs `hourglass release publish` again."
 )
 
 
@@ -85,12 +91,12 @@ async def describe_newer_vault(deployment: AvsDeployment) -> str | None:
     """Return how to move to this release's vault, unless the AVS has it, or chooses or needs the earlier kind."""
     fees, site = deployment.config.fees, deployment.source
     if fees is not None and fees.at_cost and await site.chain.has_code(site.addresses["fee_vault"]):
-        vault = await AtCostVault.at(site.chain, site.addresses["fee_vault"])
-        if vault is not None and not vault.has_overdraft:
+        build = await identify_deployment(site.chain, site.addresses["fee_vault"])
+        if build is not None and build.name == "AtCostVault" and not build.is_current:
             return (
-                "This AVS uses the fee vault of release 0.8.0, in which one service can spend the budget that another "
-                f'needs. To replace it, set `chain.contracts.fee_vault: "{current_vault_address(site)}"`: '
-                "the manual's page archive/vaults#replace-the-first-at-cost-vault."
+                "This AVS uses the fee vault of an earlier release, whose flaws `hourglass avs check` names. To "
+                f'replace it, set `chain.contracts.fee_vault: "{current_vault_address(site)}"`: '
+                "the manual's page upgrade#move-to-a-new-vault."
             )
     if fees is None or fees.token or "at_cost" in fees.model_fields_set:
         return None
@@ -121,6 +127,13 @@ async def check_pricer(site: AvsSite, terms: Terms) -> AsyncIterator[str]:
 async def describe_swap(site: AvsSite, fees: FeesConfig, replaced: Address) -> AsyncIterator[str]:
     """Yield what the owner should know before the state machine leaves the vault `replaced`."""
     was_at_cost = await AtCostVault.at(site.chain, replaced) is not None
+    if fees.at_cost and was_at_cost:
+        yield (
+            f"Running executions finish in the vault {replaced}, and aggregators still pay out its pools. Balances "
+            f"stay there until each payer runs `hourglass fees withdraw --vault {replaced}`."
+        )
+        yield MOVE_BALANCES_NOTE
+        return
     yield (
         f"Running executions finish in the vault {replaced}. Balances, allowances and unclaimed pay stay there. For "
         "its deliveries to be paid without a gap, each author runs `hourglass fees deposit` and `hourglass fees allow` "
@@ -128,7 +141,7 @@ async def describe_swap(site: AvsSite, fees: FeesConfig, replaced: Address) -> A
         f"withdraw --vault {replaced}` returns a balance, and the refunds of the account's schedules. Operators run "
         "`hourglass fees claim` before it."
     )
-    if fees.at_cost and not was_at_cost:
+    if fees.at_cost:
         yield (
             "Aggregators of release 0.7.0 and earlier keep submitting results, but send no payouts, recounts or "
             "refunds to the new vault. Update them before the switch."
@@ -141,13 +154,8 @@ async def describe_swap(site: AvsSite, fees: FeesConfig, replaced: Address) -> A
             yield EARLIER_SCHEDULES_NOTE
         async for text in _compare_prices(FeeVault(site.chain, replaced), fees.terms(site.owner)):
             yield text
-    elif was_at_cost and not fees.at_cost:
-        yield f"The earlier vault has no budgets. {SPONSORED_SCHEDULES_NOTE}"
     elif was_at_cost:
-        yield (
-            "Budgets and sponsorships do not move. Schedules that an author's balance pays for stop at the switch, "
-            "until the author runs `hourglass release publish` again. Tell the authors before the switch."
-        )
+        yield f"The earlier vault has no budgets. {SPONSORED_SCHEDULES_NOTE}"
 
 
 async def _can_sponsor_schedules(site: AvsSite) -> bool:

@@ -4,6 +4,7 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.pools import DAY_S
@@ -22,6 +23,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.prices import describe_stream_rate
 from hourglass.operations.pay.credit import find_schedule_refunds, find_vaults, read_credits
 from hourglass.operations.pay.earnings import find_pending_shares, read_paid_wei, read_withheld_wei
+from hourglass.operations.pay.next_vault import find_next_vault, find_successor
 from hourglass.workflow.identifiers import Address, BlockNumber, format_addresses
 
 BPS_PER_PERCENT = 100
@@ -65,6 +67,7 @@ async def show(
                 fields |= await _earnings_fields(fee_vault, account, first)
             if vault is None:
                 fields |= await _replaced_fields(fee_vault, config, account)
+                fields |= await _successor_fields(chain, account)
         except ChainError as error:
             print_warning(
                 f"Locks, earnings and replaced vaults may be missing, because a search failed. {error}"
@@ -145,10 +148,37 @@ async def _replaced_fields(current: FeeVault, config: ChainConfig, account: Addr
         "credit in replaced vaults": await read_credits(replaced, account),
         "its schedules' credit there": await find_schedule_refunds(current.chain, config, replaced, account),
     }
-    if any(credits.values()):
-        print_note("→ `hourglass fees withdraw --vault ADDRESS` collects the credit in a replaced vault.")
-    return {
-        name: ", ".join(f"{credit.amount} in {credit.vault.address}" for credit in found)
-        for name, found in credits.items()
-        if found
+    for address in dict.fromkeys(credit.vault.address for held in credits.values() for credit in held):
+        print_note(
+            f"→ `hourglass fees withdraw --vault {address}` collects the credit in that replaced vault."
+        )
+    fields = {
+        name: ", ".join(f"{credit.amount} in {credit.vault.address}" for credit in held)
+        for name, held in credits.items()
+        if held
     }
+    first = await current.chain.start_block()
+    locks = [
+        f"{ETHER.format_amount(wei)} in {vault.address}"
+        for vault in replaced
+        if isinstance(vault, AtCostVault) and (wei := await vault.locked(account, first))
+    ]
+    return fields | ({"locked in replaced vaults": ", ".join(locks)} if locks else {})
+
+
+async def _successor_fields(chain: EvmChain, account: Address) -> dict[str, str]:
+    """Return the balance that the account has prepared in this release's vault, which the AVS does not use yet."""
+    if (successor := await find_successor(chain)) is None:
+        return {}
+    standing, is_next = await successor.account(account), await find_next_vault(chain) is not None
+    if is_next and not standing.budget:
+        print_warning(
+            f"The AVS is about to switch to the fee vault {successor.address}, in which {account} has no budget. To "
+            "keep its services running, run `hourglass release publish` in each project before the switch."
+        )
+    elif standing.balance and not is_next:
+        withdraw = f"hourglass fees withdraw --vault {successor.address}"
+        print_note(f"→ No switch is scheduled. To get the ether back, run `{withdraw}`.")
+    if not (is_next or standing.balance):
+        return {}
+    return {"credit in the next vault": f"{ETHER.format_amount(standing.balance)} in {successor.address}"}

@@ -86,6 +86,7 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
             for feed in switch.declared.feeds
         ],
         "forecast": None if switch.declared.funding is None else switch.declared.funding.as_json(),
+        "owner can take": None if switch.declared.exposure is None else switch.declared.exposure.as_json(),
         "blockers": [{"detail": each.detail, "commands": list(each.commands)} for each in switch.blockers],
         "started": [f"0x{execution.hex()}" for execution in switch.declared.started],
     }

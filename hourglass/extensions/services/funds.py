@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Sequence
 
 from hourglass.chain.fees.gas_deposits import GasDeposits
-from hourglass.chain.port import ChainLog
+from hourglass.chain.port import Chain, ChainLog
 from hourglass.chain.reading.scan_cache import narrow_range_of
 from hourglass.common.keccak import keccak
 from hourglass.extensions.costs.gas_deposits import forecast_gas_deposit
@@ -24,15 +24,22 @@ VAULTS_SLOT = COUNT_SLOT + 8
 """The slot of `State.feeVaults`, which has no view."""
 
 
-async def list_vaults(window: Window) -> list[Address]:
-    """Return the vaults that the state machine has had, oldest first. Raises ChainError."""
-    chain, numbered = window.chain, list[Address]()
-    # With narrow ranges, the search begins after the service's first vault was set.
-    for number in range(1, 2**8) if narrow_range_of(chain) else ():
+async def read_numbered_vaults(chain: Chain) -> list[Address]:
+    """Return the vaults in the state machine's storage, oldest first. It needs no search of logs. Raises ChainError."""
+    numbered: list[Address] = []
+    for number in range(1, 2**8):
         slot = int.from_bytes(keccak(number.to_bytes(WORD_BYTES) + VAULTS_SLOT.to_bytes(WORD_BYTES)))
         if not any(word := await chain.word_at(chain.state_machine, slot, await chain.head())):
             break
         numbered.append(Address(word[-len(ZERO_ADDRESS) :]))
+    return numbered
+
+
+async def list_vaults(window: Window) -> list[Address]:
+    """Return the vaults that the state machine has had, oldest first. Raises ChainError."""
+    chain = window.chain
+    # With narrow ranges, the search begins after the service's first vault was set.
+    numbered = await read_numbered_vaults(chain) if narrow_range_of(chain) else []
     logs = await (await window.with_earlier_blocks(0)).logs(MACHINE, chain.state_machine, "FeeVaultSet")
     return numbered + [fields_of(MACHINE, log)["feeVault"] for log in logs]
 

@@ -139,7 +139,9 @@ def _describe_funds(funds: ServiceFunds, now: int) -> str:
     place = "locked for executions" if funds.kind == "locked" else f"in the {funds.kind}"
     shared = " (shared by the account's services)" if funds.is_shared else ""
     duration = _describe_duration(funds.lasts_until, now, funds.is_too_early)
-    return f"{format_ether(funds.wei)} {place} on chain {funds.chain_id}{shared}{duration}"
+    is_left = funds.kind == "earlier vault"
+    remedy = f". To get it back, run `hourglass fees withdraw --vault {funds.address}`" if is_left else ""
+    return f"{format_ether(funds.wei)} {place} on chain {funds.chain_id}{shared}{duration}{remedy}"
 
 
 def _describe_duration(until: int | None, now: int, is_too_early: bool) -> str:

@@ -20,6 +20,7 @@ from hourglass.operations.insurance.executions import is_insured
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.credit import AnyVault
 from hourglass.operations.pay.locks import VaultLock, send_refund
+from hourglass.operations.pay.next_vault import find_successor
 from hourglass.operations.safe_mode import add_caveat, start_later_part
 from hourglass.operations.schedules.account import read_funds, return_deposit
 from hourglass.operations.schedules.owned import OwnedAccount, is_closed, read_limits
@@ -58,6 +59,10 @@ class FeePlanner:
         for account in accounts:
             await self._plan_deposit(account)
         current = await FeeVault.find(scope.payer.chain)
+        successor = await find_successor(scope.payer.chain)
+        if successor is not None and successor not in scope.vaults:
+            # A payer prepares its balance there before the switch.
+            await self._plan_balance(successor, accounts, is_current=True)
         for vault in scope.vaults:
             is_current = current is not None and vault.address == current.address
             await self._plan_balance(vault, accounts, is_current)

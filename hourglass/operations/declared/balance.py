@@ -14,12 +14,13 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import open_schedules
-from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.plan import BalanceTerms, Plan, Step
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import send_terms, send_to_deposits
-from hourglass.operations.pay.credit import find_reachable_vaults
+from hourglass.operations.pay.next_vault import is_latest_vault
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import Budget
+from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.account import return_deposit
 from hourglass.operations.schedules.sponsoring import end_sponsorship, has_emitted, lacks_allowance, sponsor
@@ -195,8 +196,8 @@ class BalancePlanner:
         own, per_day = self._choose_budget(part, review.forecast.advised_budget, is_new)
         if wei or per_day != part.limit or not part.is_recorded(own):
             plan.steps.insert(self._first_step, self._payment_step(wei, own, per_day, part.limit, adds))
-        if is_new and not part.limit:
-            await self._note_earlier_credits()
+        plan.balance = BalanceTerms(self.budget.deposit, own, per_day, bool(self._spenders))
+        plan.exposure = Exposure(part.balance + wei, per_day, await is_latest_vault(self.vault))
         if self._spenders:
             labels = "; ".join(label for label, _ in self._spenders)
             text = f"Let the balance pay, within its budget, for {labels}."
@@ -262,14 +263,6 @@ class BalancePlanner:
 
     async def _sponsor(self) -> None:
         await sponsor(self.payer, self.vault, [spender for _, find in self._spenders if (spender := find())])
-
-    async def _note_earlier_credits(self) -> None:
-        for vault in await find_reachable_vaults(self.payer):
-            if vault.address != self.vault.address and (wei := await vault.credit(None, self.payer.address)):
-                self.plan.notes.append(
-                    f"The replaced fee vault still holds {ETHER.format_amount(wei)} of {self.payer.address}. To get "
-                    f"it back, run `hourglass fees withdraw --vault {vault.address}`."
-                )
 
 
 async def plan_delivery_credit(

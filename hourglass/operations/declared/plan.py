@@ -11,6 +11,7 @@ from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.declared.trigger_diff import Inheritance
+from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.creating import CreatedSchedule, WorkflowStartRules
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
@@ -68,6 +69,18 @@ class Blocker:
     """The commands that remove it, if they are known."""
 
 
+@dataclass(frozen=True, slots=True)
+class BalanceTerms:
+    """The project's terms in the current fee vault once the plan is applied, in wei."""
+
+    deposit: int
+    own: int
+    """The project's part of the daily budget."""
+    limit: int
+    """The account's daily budget."""
+    adds_spenders: bool = False
+
+
 @dataclass(slots=True)
 class Starters:
     """The accounts that start one workflow as its project declares."""
@@ -91,6 +104,8 @@ class Plan:
     started: list[ExecutionId] = field(default_factory=list)
     funding: FundingReview | None = None
     """The forecast, if a balance in the fee vault pays for the executions."""
+    balance: BalanceTerms | None = None
+    exposure: Exposure | None = None
     repairs: list[Action] = field(default_factory=list)
     """Calls that precede the steps, and send a transaction only to finish a step that an earlier run began."""
     ending: set[Address] = field(default_factory=set)

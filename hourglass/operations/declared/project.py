@@ -43,6 +43,7 @@ from hourglass.operations.declared.split import (
     split_funding,
 )
 from hourglass.operations.declared.triggers import read_trigger_changes
+from hourglass.operations.declared.vault_move import note_replaced_vaults, plan_vault_move
 from hourglass.operations.feeds.site import DeploymentSite, open_site
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
@@ -162,10 +163,12 @@ class Declarations:
     def _report(self, plan: Plan) -> None:
         steps = {step.terms for step in plan.steps}
         is_new = not steps <= self._confirmed
-        if plan.funding is not None and not self._has_shown_forecast:
+        if plan.exposure is not None and not self._has_shown_forecast:
             self._has_shown_forecast = True
-            plan.notes += plan.funding.lines()
-            plan.warn(*(finding.text for finding in plan.funding.findings()))
+            if plan.funding is not None:
+                plan.notes += plan.funding.lines()
+                plan.warn(*(finding.text for finding in plan.funding.findings()))
+            plan.notes.append(plan.exposure.describe())
         notes = [note for note in dict.fromkeys(plan.notes) if note not in self._noted]
         for line in (*(plan.lines() if is_new else ()), *notes):
             self.payer.progress.note(line)
@@ -226,6 +229,9 @@ class Declarations:
                 if steps := await plan_stop(payer, name):
                     plan.steps += steps
                     plan.warn(f"The workflow {name} is no longer in the project, so the plan stops it.")
+            names = [*(definition.name for definition in self.definitions), *self.removed]
+            await plan_vault_move(plan, payer, names)
+            await note_replaced_vaults(plan, payer)
             yield plan, feeds, sites
 
     def _destinations(self, project: ProjectConfig, feeds: Sequence[DeclaredFeed]) -> list[int]:

@@ -1,0 +1,169 @@
+"""`release publish` moves a payer to the next fee vault before the switch, on the real contracts without nodes."""
+
+from dataclasses import dataclass
+
+import pytest
+from integration.cli.test_one_balance import (
+    ETHER,
+    connect,
+    declare_keeper,
+    declare_second_project,
+    install_vault,
+    said,
+)
+from support.chain.fee_vaults import RELEASE_0_8_0, TERMS
+from support.projects.declared_projects import Author
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.roles import ROLES
+from hourglass.chain.contracts.timelock import Timelock
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.operations.payer import Payer
+from hourglass.operations.timelocked import send_as_owner
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+pytestmark = pytest.mark.processes
+DELAY_S = 600
+RELEASE_0_9_0 = "e86bcb3c"
+
+
+async def deploy(payer: Payer, name: str, *arguments: object, release: str | None = None) -> Address:
+    build = Build(name, release)
+    await payer.deploy(name, build.contract.encode_creation_code(*arguments))
+    return build.create2_address(*arguments)
+
+
+@dataclass
+class Switch:
+    """The AVS's owner, who replaces the vault through a timelock."""
+
+    author: Author
+    timelock: Address
+    old: Address
+    new: Address
+
+    @classmethod
+    async def deploy(cls, author: Author, recounts_release: str | None = None) -> "Switch":
+        async with connect(author) as payer:
+            chain, owners = payer.chain, [payer.address]
+            machine, (verifier,) = chain.state_machine, await chain.read("verifier")
+            timelock = await deploy(payer, "TimelockController", DELAY_S, owners, owners, ZERO_ADDRESS)
+            for role in ("admin", "fee-manager"):
+                await payer.send(
+                    CallContract(machine, chain.machine.encode_call("grantRole", ROLES[role], timelock))
+                )
+            modules = (
+                await deploy(payer, "VaultStarts", machine),
+                await deploy(payer, "VaultRecounts", machine, release=recounts_release),
+                await deploy(payer, "VaultPayouts", machine, verifier),
+            )
+            (old,) = await chain.read("feeVault")
+            return cls(author, timelock, old, await deploy(payer, "AtCostVault", machine, *modules))
+
+    async def advance(self, seconds: int = 0) -> str:
+        """Schedule the switch, or execute it if it is due after this time."""
+        async with connect(self.author) as payer:
+            chain = payer.chain
+            await chain.rpc.request("evm_increaseTime", seconds)
+            await chain.rpc.request("evm_mine")
+            assert await Timelock.find(chain, self.timelock) is not None
+            calls = [
+                AtCostVault(chain, self.new).build_set_terms_call(TERMS),
+                CallContract(chain.state_machine, chain.machine.encode_call("setFeeVault", self.new)),
+            ]
+            return (await send_as_owner(payer, self.timelock, calls)).state
+
+    async def prepared(self) -> tuple[int, int]:
+        async with connect(self.author) as payer:
+            account = await AtCostVault(payer.chain, self.new).account(payer.address)
+            return account.balance, account.budget
+
+    async def start(self, schedule: str) -> Address:
+        """Send a schedule's due start, and return the vault in which the author paid for it."""
+        async with connect(self.author) as payer:
+            call = CallContract(Address.parse(schedule), load_contract("TimedSchedule").encode_call("start"))
+            await payer.chain.rpc.request("evm_increaseTime", 60)
+            await payer.chain.rpc.request("evm_mine")
+            (execution,) = (await payer.send(call)).started_executions
+            escrows = {
+                at: await AtCostVault(payer.chain, at).escrow(execution) for at in (self.old, self.new)
+            }
+            (vault,) = (at for at, escrow in escrows.items() if escrow and escrow.payer == payer.address)
+            return vault
+
+
+@pytest.mark.parametrize("release", [RELEASE_0_9_0, pytest.param(RELEASE_0_8_0, marks=pytest.mark.soak)])
+async def test_a_payer_that_publishes_while_the_switch_waits_misses_no_start(
+    author: Author, release: str
+) -> None:
+    await install_vault(author, release)
+    declare_second_project(author, per_day="1 ether")
+    other = (await author.publish())["schedules"][0]["schedule"]
+    deliveries = declare_keeper(author, per_day="2 ether")
+    published = await author.publish()
+    own, exposure = published["schedules"][0]["schedule"], published["owner can take"]
+    assert (exposure["is capped"], exposure["per day"]) == (False, exposure["balance"])
+    switch = await Switch.deploy(author)
+    await author.publish()
+    assert author.sent == [], "anyone can deploy the next vault"
+
+    assert await switch.advance() == "scheduled"
+    assert "run `hourglass release publish`" in await said(author, "fees", "show")
+    assert switch.new.hex() in (await said(author, *author.write())).lower().partition("skipped:")[2]
+    assert await switch.prepared() == (0, 0), "a script without --yes pays nothing"
+    await author.publish()
+    budget = 3 * ETHER if release == RELEASE_0_9_0 else 2 * ETHER
+    assert await switch.prepared() == (ETHER, budget)
+    await author.publish()
+    assert author.sent == []
+    assert await switch.start(own) == switch.old
+
+    assert await switch.advance(DELAY_S) == "done"
+    assert await switch.start(other) == switch.new, "one publication keeps every service running"
+    withdraw = f"hourglass fees withdraw --vault {switch.old}"
+    shown = await said(author, *author.write())
+    assert (shown.count(withdraw), author.sent) == (2, []), "for the balance, and for the running execution"
+    assert withdraw in await said(author, "fees", "show")
+    assert withdraw in " ".join((await author.user.run("status")).output.split())
+    async with connect(author) as payer:
+        assert await AtCostVault(payer.chain, switch.new).sponsors(payer.address, Address.parse(deliveries))
+    await author.user.run_json(*withdraw.split()[1:])
+    assert "still holds" not in await said(author, *author.write())
+
+
+async def test_nothing_is_paid_into_a_scheduled_vault_that_is_not_this_releases_build(author: Author) -> None:
+    await install_vault(author, RELEASE_0_8_0)
+    declare_keeper(author, per_day="0.1 ether")
+    await author.publish()
+    await Switch.deploy(author)
+    switch = await Switch.deploy(author, recounts_release=RELEASE_0_8_0)
+    await switch.advance()
+    await author.publish()
+    assert author.sent == []
+    await switch.advance(DELAY_S)
+    assert (await author.publish())["owner can take"]["is capped"] is False
+
+
+async def test_closing_before_the_switch_returns_the_prepared_balance(author: Author) -> None:
+    await install_vault(author, RELEASE_0_8_0)
+    declare_keeper(author, per_day="1 ether")
+    await author.publish()
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    await author.publish()
+    assert await switch.prepared() == (ETHER, ETHER)
+    await author.user.run_json("release", "close", "--yes")
+    assert await switch.prepared() == (0, 0)
+
+
+@pytest.mark.parametrize(("per_day", "taken"), [("0.25", ETHER * 3 // 4), ("0.5", ETHER)])
+async def test_publishing_shows_the_most_that_the_owner_could_take(
+    author: Author, per_day: str, taken: int
+) -> None:
+    await install_vault(author)
+    declare_keeper(author, per_day=f"{per_day} ether")
+    expected = {"balance": str(ETHER), "per day": str(taken), "is capped": True}
+    assert (await author.publish())["owner can take"] == expected
+    assert ("could take the whole balance" in await said(author, *author.write())) == (taken == ETHER)
