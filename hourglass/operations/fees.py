@@ -128,6 +128,11 @@ async def _explain_shortage(vault: AtCostVault, account: Address, cause: Reverte
         "BalanceTooLow": f"its balance of {show(standing.balance)} is too low",
         "BudgetSpent": f"it has spent {show(standing.spent_today)} of today's budget of {show(standing.budget)}",
     }
+    if standing.spent_today * 2 < standing.budget:
+        problems["BudgetSpent"] = (
+            f"its daily budget of {show(standing.budget)} does not cover the execution's gas, or its locks of today "
+            "would exceed three budgets"
+        )
     problem = problems.get(
         cause.error_name or "",
         f"its executions could cost more in a day than its budget of {show(standing.budget)}",

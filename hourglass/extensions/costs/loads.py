@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING
 
-from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, MAX_BUDGETS_PER_DAY
 from hourglass.chain.transactions.pricing import HIGHEST_REFUNDED_TIP_WEI, LOWEST_REFUNDED_TIP_WEI
 from hourglass.extensions.costs.executions import (
     MONTH_DAYS,
@@ -153,6 +153,20 @@ class Pricing:
 
     def _locked_gas(self, load: Load) -> int:
         return len(load.definition.phases) * LOCKED_RESULT_GAS * self._lock_price
+
+    def start_lock(self, load: Load) -> int:
+        """Return what one start takes from the balance at once: its lock, and the gas for the start itself."""
+        return load.locked_fees + self._locked_gas(load) + LOCKED_START_GAS * self._lock_price
+
+    def locking(self, loads: Sequence[Load], with_spare: bool = False) -> int:
+        """Return the budget under which all concurrent executions can lock their whole streams on the same day.
+
+        At most `MAX_BUDGETS_PER_DAY` budgets leave a balance in a day, including locks. With the spare, one of those
+        budgets stays for the day's gas, and one more execution fits, as a renewal or a handover needs.
+        """
+        if not with_spare:
+            return -(-self.balance(loads) // MAX_BUDGETS_PER_DAY)
+        return -(-(self.balance(loads) + max(map(self.start_lock, loads))) // (MAX_BUDGETS_PER_DAY - 1))
 
     def balance(self, loads: Sequence[Load]) -> int:
         """Return the balance with which all concurrent executions can start."""

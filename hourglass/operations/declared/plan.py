@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
 from hourglass.common.terminal_text import Line, WarningLine
-from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
+from hourglass.extensions.schedules.contracts.budget import is_default_event_limit
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.declared.trigger_diff import Inheritance
@@ -162,6 +162,6 @@ def describe_limits(per_day_wei: int, max_gas_price_wei: int) -> str:
     """Return an account's spending limits with their units."""
     if per_day_wei == NO_DAILY_LIMIT:
         return f"for gas at up to {format_gwei(max_gas_price_wei)}, within the balance's budget"
-    if per_day_wei in EVENT_LIMITS:
+    if is_default_event_limit(per_day_wei):
         return f"{format_ether(per_day_wei)} a day for the gas of its starts, at up to {format_gwei(max_gas_price_wei)}"
     return f"{ETHER.format_amount(per_day_wei)} a day at up to {format_gwei(max_gas_price_wei)}"

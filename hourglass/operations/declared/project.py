@@ -179,7 +179,7 @@ class Declarations:
             skipped = [f"On chain {s.chain_id}: {s.description}" for s in plan.steps if s.is_optional]
             if self._is_unattended and skipped:
                 text = (
-                    "No reserve is raised, no gas cap, and no money moves to a new contract, because that needs --yes "
+                    "No reserve is raised, no limit, and no money moves to a new contract, because that needs --yes "
                     "or a terminal. Skipped:"
                 )
                 self.payer.progress.warn("\n  - ".join((text, *skipped)))

@@ -10,7 +10,7 @@ from functools import partial
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS, is_default_event_limit
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.operations.declared.creation import NewSchedule
@@ -55,7 +55,12 @@ def _plan_limits(
     if wanted != current:
         call = EvmSchedules.build_owner_call(account, "setLimits", wanted.as_tuple())
         text = f"Let {label} {account} pay {_describe(wanted)}, instead of {_describe(current)}."
-        funds.plan.steps.append(Step(funds.owner.chain.chain_id, text, partial(funds.owner.send, call)))
+        # A default that has grown must not stop a script that publishes.
+        is_growth = replace(wanted, per_day_wei=current.per_day_wei) == current and all(
+            is_default_event_limit(limits.per_day_wei) for limits in (current, wanted)
+        )
+        send = partial(funds.owner.send, call)
+        funds.plan.steps.append(Step(funds.owner.chain.chain_id, text, send, is_optional=is_growth))
     return wanted
 
 
@@ -202,7 +207,7 @@ class SchedulePlanner:
         plan.schedules.append(
             CreatedSchedule(await account.schedules.refine_forecast(overview), is_new=False)
         )
-        default_wei = await self.funds.add_schedule(overview)
+        default_wei = await self.funds.add_schedule(overview, self.version.definition)
         if overview.limits is not None and overview.limits.runs:
             limits = _plan_limits(
                 self.funds, "the schedule", address, overview.limits, None if keeps_limit else default_wei

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
+from hourglass.chain.fees.terms import MAX_BUDGETS_PER_DAY
 from hourglass.chain.transactions.measured_gas import non_signer_gas
 from hourglass.chain.transactions.pricing import (
     LOWEST_REFUNDED_TIP_WEI,
@@ -92,6 +93,36 @@ def find_action_costs(
 
 
 @dataclass(frozen=True, slots=True)
+class StartNeed:
+    """What the vault demands of a budget for one start of a workflow, while nothing else runs."""
+
+    workflow: str
+    least_budget: int
+    """The budget for the execution's gas, and for a day of its fees."""
+    lock: int
+    stream_fees: int
+    """The part of the lock that pays for ticks, and grows with the streams' timeouts."""
+
+    @classmethod
+    def of(cls, load: Load, pricing: Pricing) -> Self:
+        """Return the needs of one service at this gas price."""
+        stream_fees = load.locked_fees - load.whole_execution.fee
+        least_budget = max(pricing.headroom(load), load.day_fees)
+        return cls(load.definition.name, least_budget, pricing.start_lock(load), stream_fees)
+
+    def is_admitted(self, budget: int) -> bool:
+        """Return True if the budget admits the start."""
+        return budget >= self.least_budget and self.lock <= MAX_BUDGETS_PER_DAY * budget
+
+    def fitting_percent(self, budget: int) -> int:
+        """Return the share of their length at which the streams would fit, or 0 if shorter streams do not help."""
+        if budget < self.least_budget or not self.stream_fees:
+            return 0
+        room = MAX_BUDGETS_PER_DAY * budget - (self.lock - self.stream_fees)
+        return min(100, max(0, 100 * room // self.stream_fees))
+
+
+@dataclass(frozen=True, slots=True)
 class Forecast:
     """The spending of services that share a balance, at one gas price. Of their actions, the most expensive counts."""
 
@@ -127,6 +158,7 @@ class Forecast:
     definitions: Sequence[WorkflowDefinition] = ()
     others_day: int = 0
     """The amount that the account's other services take from the same balance in a day."""
+    starts: Sequence[StartNeed] = ()
 
     @property
     def events_per_day(self) -> int | None:
@@ -175,6 +207,7 @@ def forecast(
         round(busy_day * ADVICE_MARGIN) + headroom,
         round(spike_day * ADVICE_MARGIN) + max(map(spike.headroom, loads)),
         spike.running(loads, with_spare=True),
+        spike.locking(loads, with_spare=True),
     )
     heartbeats_gas = sum(load.idle_day.feed_gas for load in loads)
     update_gas = sum(load.action.feed_gas for load in loads)
@@ -194,7 +227,7 @@ def forecast(
         idle_day,
         max(now.charge(load, load.action) for load in loads),
         headroom,
-        max(headroom + (idle_day if idle_starts else 0), now.running(loads)),
+        max(headroom + (idle_day if idle_starts else 0), now.running(loads), now.locking(loads)),
         round_up(advised),
         now.balance(loads),
         spike.balance(loads),
@@ -202,13 +235,18 @@ def forecast(
         heartbeats_gas * now.gas_price,
         max(load.action.feed_gas for load in loads) * now.gas_price,
         round_up(gas_limit),
-        (default_event_limit(tariff.storage),) * sum(service.event_schedules for service in services),
+        tuple(
+            default_event_limit(service.definition, tariff.storage)
+            for service in services
+            for _ in range(service.event_schedules)
+        ),
         tariff.start_gas(is_for_event=True) * now.gas_price,
         all(service.event_schedules and not service.schedules for service in services),
         forwarders,
         now.gas_price,
         spike.gas_price,
         tuple(service.definition for service in services),
+        starts=tuple(StartNeed.of(load, now) for load in loads),
     )
 
 

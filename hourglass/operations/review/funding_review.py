@@ -254,11 +254,24 @@ class FundingReview:
     def _explain_low_budget(self) -> str:
         outlook = self.forecast
         if self._budget < outlook.least_budget:
-            return f"leaves gaps in the service, which needs at least {format_wei(outlook.least_budget)}"
+            problem = f"leaves gaps in the service, which needs at least {format_wei(outlook.least_budget)}"
+            return ". ".join((problem, *self._explain_rejected_starts()))
         # The advice moves with the gas price, so a budget may use up its margin.
         if self._budget * ADVICE_MARGIN < outlook.advised_budget:
             return f"may stop the service until midnight UTC on a busy day, or at {format_gwei(SPIKE_BASE_FEE_WEI)}"
         return ""
+
+    def _explain_rejected_starts(self) -> Iterator[str]:
+        for start in self.forecast.starts:
+            if start.is_admitted(self._budget):
+                continue
+            text = f"The vault admits no start of {start.workflow} at this gas price"
+            if percent := start.fitting_percent(self._budget):
+                text += (
+                    f", because a start locks {format_wei(start.lock)}, and at most three budgets may leave the "
+                    f"balance in a day. Streams with {percent} % of their `timeout` would fit"
+                )
+            yield text
 
     def _explain_low_balance(self, balance: int) -> str:
         outlook = self.forecast

@@ -280,7 +280,7 @@ class ScheduleCreator:
         """Return one schedule's limits, with a default that covers a busy day. `timing` is None for events."""
         chain, initiator = self.account.chain, self.account.address
         if timing is None and self.limits.per_day_wei == NO_DAILY_LIMIT:
-            return replace(self.limits, per_day_wei=await read_event_limit(chain))
+            return replace(self.limits, per_day_wei=await read_event_limit(chain, workflow.definition))
         is_monitor = timing is not None and any(map(alarm_plan_of, workflow.definition.phases))
         if not self.has_default_limit or (not is_monitor and await FeeVault.find(chain) is None):
             return self.limits

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
-from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS, default_event_limit
+from hourglass.extensions.schedules.contracts.budget import default_event_limit, is_default_event_limit
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import WorkflowDefinition
@@ -22,15 +22,17 @@ EARLIER_SCHEDULES_NOTE = (
 
 def is_meant_for_sponsorship(limits: SpendingLimits | None) -> bool:
     """Return True for the limits of an account that was set up to have no deposit of its own."""
-    return limits is not None and limits.per_day_wei in (NO_DAILY_LIMIT, *EVENT_LIMITS)
+    return limits is not None and (
+        limits.per_day_wei == NO_DAILY_LIMIT or is_default_event_limit(limits.per_day_wei)
+    )
 
 
-async def read_event_limit(chain: EvmChain) -> int:
+async def read_event_limit(chain: EvmChain, definition: WorkflowDefinition) -> int:
     """Return a sponsored event schedule's default daily limit.
 
     It needs one, because a listed aggregator, or anyone who can emit the event, decides how often it starts.
     """
-    return default_event_limit(await read_storage_prices_or_default(chain.rpc))
+    return default_event_limit(definition, await read_storage_prices_or_default(chain.rpc))
 
 
 async def find_sponsoring_vault(chain: EvmChain, owner: Address, account: Address) -> AtCostVault | None:

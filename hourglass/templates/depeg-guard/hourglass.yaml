@@ -10,6 +10,6 @@ stand_ins: # a mock for local networks; list your pool in addresses.json
 funding:
   deposit: 5 ether
   per_day: 2 ether # limits what a flood of withdrawals can cost you
-  schedules: {per_day: 1 ether} # for starts; the default allows only one at 100 gwei
+  schedules: {per_day: 1 ether} # for starts; the default allows only one or two at 100 gwei
 dev:
   sandbox: true

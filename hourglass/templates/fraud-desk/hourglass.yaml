@@ -17,7 +17,7 @@ stand_ins:
 funding:
   deposit: 3 ether
   per_day: 1.4 ether # allows for a busy day, or for gas at 100 gwei
-  schedules: {per_day: 0.7 ether} # for starts; the default allows only one at 100 gwei
+  schedules: {per_day: 0.7 ether} # for starts; the default allows only a few at 100 gwei
 
 dev:
   sandbox: true

@@ -19,7 +19,7 @@ stand_ins:
 funding:
   deposit: 3.6 ether
   per_day: 1.8 ether # allows for a busy day, or for gas at 100 gwei
-  schedules: {per_day: 0.9 ether} # for starts; the default is too small for a proposal at 100 gwei
+  schedules: {per_day: 0.9 ether} # for starts; the default is too small for a long proposal at 100 gwei
 
 dev:
   sandbox: true

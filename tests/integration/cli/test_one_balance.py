@@ -396,15 +396,15 @@ async def test_a_sponsored_event_schedule_has_a_limit_of_its_own(
     answer = await author.publish()
     assert author.sent == ["setStarter", "sponsor"]
     schedule = answer["schedules"][0]["schedule"]
-    assert await own_limit(author, schedule) == "0.09 ETH"
+    assert await own_limit(author, schedule) == "0.11 ETH"
     await author.publish()
     assert author.sent == []
 
     monkeypatch.setattr(sponsoring, "read_storage_prices_or_default", AsyncMock(return_value=AMSTERDAM))
     await author.publish()
-    assert (author.sent, await own_limit(author, schedule)) == (["setLimits"], "0.31 ETH")
+    assert (author.sent, await own_limit(author, schedule)) == (["setLimits"], "0.33 ETH")
     (again,) = await author.user.run_json("schedule", "create", "w.py:ticker", "--again")
-    assert await own_limit(author, again["schedule"]) == "0.31 ETH"
+    assert await own_limit(author, again["schedule"]) == "0.33 ETH"
     await said(author, "schedule", "delete", again["schedule"])
 
     declare_listener(author, schedules={"per_day": "1 gwei"})
@@ -419,7 +419,7 @@ async def test_a_sponsored_event_schedule_has_a_limit_of_its_own(
     async with connect(author) as payer:  # A new vault knows no sponsorships either.
         await sponsoring.end_sponsorship(payer, Address.parse(schedule))
     await author.publish()
-    assert await own_limit(author, schedule) == "0.31 ETH"
+    assert await own_limit(author, schedule) == "0.33 ETH"
 
 
 async def test_a_safe_funds_and_starts_a_stream_in_one_batch(author: Author) -> None:

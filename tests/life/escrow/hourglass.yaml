@@ -14,6 +14,6 @@ contracts:
 funding:
   deposit: 5 ether
   per_day: 4.1 ether
-  schedules: {per_day: 0.5 ether} # the default pays for no start of nine phases at 100 gwei
+  schedules: {per_day: 0.5 ether} # for several invoices on a day at 100 gwei
 dev:
   sandbox: true

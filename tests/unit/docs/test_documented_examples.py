@@ -147,7 +147,7 @@ def test_the_readme_quotes_the_keeper_template(tmp_path: Path) -> None:
 def test_the_readme_and_the_guide_quote_the_depeg_guard_template(tmp_path: Path) -> None:
     write_project(tmp_path / "my-guard", "depeg-guard")
     code = (tmp_path / "my-guard" / "workflow.py").read_text("utf-8").partition("\n\n")[2]
-    (readme, _), (guide, _) = (
+    (readme, _), (guide, *_) = (
         blocks(ROOT / "README.md", "python"),
         blocks(GUIDES / "depeg-guard.md", "python"),
     )

@@ -42,11 +42,12 @@ SPARE_STARTS = 2
 """The starts in addition to a persistent alarm's actions: the execution that is still waiting, and one renewal."""
 GAS_SPIKE_FACTOR = 100
 """The default limit also covers the gas of one start at this multiple of the current price."""
-EVENT_LIMITS = 9 * 10**16 + 1, 31 * 10**16 + 1
-"""The default daily limits of a sponsored event schedule: one `EVENT_START` at 100 gwei, before and after the fork.
+EVENT_LIMIT_STEP_WEI = 10**16
+EVENT_LIMIT_STEPS, AMSTERDAM_EVENT_LIMIT_STEPS = (9, 2), (31, 2)
+"""A sponsored event schedule's default daily limit before and after the fork, for one phase and for each further one.
 
-The limit counts only starts, which are a smaller part of an execution where storage is cheap. With the higher limit,
-events could spend over an ether a day there. The odd wei tells these limits from those of schedules with deposits.
+The first number pays for one `EVENT_START` at 100 gwei. A start also reads every phase, and begins those that have no
+dependencies. The limit counts only starts, which are a smaller part of an execution where storage is cheap.
 """
 
 
@@ -174,9 +175,16 @@ def default_daily_limit(
     return max(deposit_wei // DEFAULT_DEPOSIT_DAYS, starts * (fee_wei + gas_wei) + GAS_SPIKE_FACTOR * gas_wei)
 
 
-def default_event_limit(storage: StoragePrices) -> int:
+def default_event_limit(definition: WorkflowDefinition, storage: StoragePrices) -> int:
     """Return the daily limit in wei for a sponsored event schedule whose owner has chosen none."""
-    return max(EVENT_LIMITS) if storage.is_metered_separately else min(EVENT_LIMITS)
+    first, further = AMSTERDAM_EVENT_LIMIT_STEPS if storage.is_metered_separately else EVENT_LIMIT_STEPS
+    return (first + further * (len(definition.phases) - 1)) * EVENT_LIMIT_STEP_WEI + 1
+
+
+def is_default_event_limit(per_day_wei: int) -> bool:
+    """Return True for a result of `default_event_limit`. The odd wei tells it from the limits that owners choose."""
+    steps, odd_wei = divmod(per_day_wei, EVENT_LIMIT_STEP_WEI)
+    return odd_wei == 1 and steps >= EVENT_LIMIT_STEPS[0]
 
 
 def find_idle_s(definition: WorkflowDefinition) -> int:

@@ -219,7 +219,8 @@ def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> Schedule
                 f"a start needs {format_ether(int(needed))}, but only {format_ether(int(left))} is left of its "
                 "owner's daily budget",
                 Reason.BALANCE_SPENT,
-                f"The budget renews at midnight (UTC). {BUDGET_ADVICE}",
+                "The budget renews at midnight (UTC). A day's locks, which include the fees of whole streams, must "
+                f"also fit into three budgets. {BUDGET_ADVICE}",
             )
         case "TooManyRunning", [budget, needed]:
             return ScheduleStatus(

@@ -39,7 +39,11 @@ class BalancePayer(SchedulePayer):
         # A running execution releases its lock before the next start, and each day has a new budget.
         is_current = funding.sponsor == account and not account.running
         is_later = (self.schedule.next_at or 0) // DAY_S > usage.now // DAY_S
-        has_ended = is_later and account.spent_today and funding.obstacle.startswith("BudgetSpent")
+        # No new day admits a lock that exceeds all that may leave the balance in a day.
+        fits_a_day = demand.pricing.locking([demand.load]) <= account.budget
+        has_ended = (
+            is_later and fits_a_day and account.spent_today and funding.obstacle.startswith("BudgetSpent")
+        )
         start_wei, counted_wei = (
             demand.start_wei,
             funding.tariff.start_gas(usage.timing is None) * usage.gas_price_wei,

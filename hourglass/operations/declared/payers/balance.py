@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from hourglass.chain.fees.vault import Price
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
+from hourglass.extensions.schedules.contracts.budget import is_default_event_limit
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.operations.declared.balance import BalancePlanner
@@ -19,7 +19,7 @@ from hourglass.operations.schedules.sponsoring import (
     is_meant_for_sponsorship,
     read_event_limit,
 )
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
 
@@ -40,15 +40,15 @@ class PlannedBalance(PlannedPayer):
         """Sponsor the account."""
         self.balance.add_new(label, address, is_schedule)
 
-    async def add_schedule(self, overview: ScheduleOverview) -> int | None:
+    async def add_schedule(self, overview: ScheduleOverview, definition: WorkflowDefinition) -> int | None:
         """Sponsor the schedule, which then gets the default limit of a sponsored one."""
         becomes_sponsored, limits = await self._sponsor(overview), overview.limits
         if not overview.is_for_events:
             return NO_DAILY_LIMIT if becomes_sponsored else None
-        if limits is not None and limits.per_day_wei in EVENT_LIMITS:
+        if limits is not None and is_default_event_limit(limits.per_day_wei):
             # A fork makes starts dearer. A failed probe reports the earlier prices, and must not lower the limit.
-            return max(limits.per_day_wei, await read_event_limit(self.owner.chain))
-        return await read_event_limit(self.owner.chain) if becomes_sponsored else None
+            return max(limits.per_day_wei, await read_event_limit(self.owner.chain, definition))
+        return await read_event_limit(self.owner.chain, definition) if becomes_sponsored else None
 
     async def add_undeclared(self, overview: ScheduleOverview) -> None:
         """Sponsor the schedule unless it was given a deposit of its own."""

@@ -11,7 +11,7 @@ from hourglass.operations.declared.creation import NewSchedule
 from hourglass.operations.declared.plan import Action, Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import Budget
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
 
@@ -39,7 +39,7 @@ class PlannedPayer(ABC):
         """Return a new account's daily limit, given the part of a deposit that it may spend in a day."""
 
     @abstractmethod
-    async def add_schedule(self, overview: ScheduleOverview) -> int | None:
+    async def add_schedule(self, overview: ScheduleOverview, definition: WorkflowDefinition) -> int | None:
         """Plan the funding of an existing schedule. Return its new default daily limit, or None if it keeps its own."""
 
     @abstractmethod

@@ -1,7 +1,7 @@
 """Schedules under an at-cost vault, as aggregators and the commands see them."""
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from unittest.mock import AsyncMock, patch
 
 import pytest
@@ -147,10 +147,30 @@ async def test_a_start_whose_owner_lowered_the_gas_price_first_counts_as_underpa
     assert sender.spending.shortfalls.lost_wei == pytest.approx(receipt.cost_wei, rel=0.001)
 
 
+@pytest.mark.parametrize("phase_count", [3, 9, 32])
+async def test_the_default_limit_pays_for_a_first_start_of_many_phases_at_100_gwei(
+    scene: Scene, phase_count: int
+) -> None:
+    world, schedules, topic = scene.fees.world, scene.schedules, b"\1" * 32
+    phases = tuple(replace(ONE_PHASE.phases[0], name=f"phase{index}") for index in range(phase_count))
+    definition = replace(ONE_PHASE, name="wide", phases=phases)
+    await world.register_workflow(definition)
+    await scene.fees.fund(10 * ETHER, budget_wei=10 * ETHER)
+    limits = SpendingLimits(await read_event_limit(schedules.chain, definition), 500 * GWEI)
+    event = ChainEvent(THIRD_PARTY.address, (topic,))
+    call = build_create_for_events_call(schedules.address, world.admin.address, "wide", event, limits, 0)
+    schedule = await schedules.created_schedule_address((await world.send(call)).tx_hash)
+    await scene.fees.sponsor(schedule)
+    await scene.fees.set_base_fee(100 * GWEI * 8 // 7)
+    start = load_contract("EventSchedule").encode_call("start", (topic, 1, [topic] * 2, topic * 7))
+    assert (await world.send(CallContract(schedule, start), THIRD_PARTY)).started_executions
+    assert limits.per_day_wei / 5 < (await schedules.get_overview(schedule)).spent_today_wei
+
+
 async def test_fabricated_events_stop_at_the_schedules_own_limit(scene: Scene) -> None:
     world, schedules, topic = scene.fees.world, scene.schedules, b"\1" * 32
     await scene.fees.fund(ETHER, budget_wei=ETHER)
-    limits = SpendingLimits(await read_event_limit(schedules.chain), 500 * GWEI)
+    limits = SpendingLimits(await read_event_limit(schedules.chain, ONE_PHASE), 500 * GWEI)
     event = ChainEvent(THIRD_PARTY.address, (topic,))
     call = build_create_for_events_call(
         schedules.address, world.admin.address, ONE_PHASE.name, event, limits, 0

@@ -17,7 +17,7 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
     quote_ether_fee,
 )
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
 
@@ -41,7 +41,7 @@ class PlannedDeposit(PlannedPayer):
         start_wei, _ = await estimate_start(owner.chain, creation.version, owner.address, timed, limits)
         return f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
 
-    async def add_schedule(self, overview: ScheduleOverview) -> None:
+    async def add_schedule(self, overview: ScheduleOverview, definition: WorkflowDefinition) -> None:
         """Note a deposit that has fallen short."""
         if overview.is_active:
             command = f"hourglass schedule deposit {overview.schedule} ETHER"

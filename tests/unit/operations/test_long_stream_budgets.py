@@ -1,0 +1,60 @@
+"""Budgets fit the vault's rule that at most three of them leave a balance in a day, including locks."""
+
+import pytest
+
+from hourglass import Context, Workflow
+from hourglass.chain.fees.terms import MAX_BUDGETS_PER_DAY, Terms
+from hourglass.extensions.costs.executions import Tariff
+from hourglass.extensions.costs.loads import Service
+from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Forecast, forecast
+from hourglass.operations.review.funding_review import BUDGET_RULE, FundingReview
+
+ETHER, DAY_S = 10**18, 86_400
+TERMS = Terms(tick_fee=ETHER // 1_440, max_gas_price_wei=500 * 10**9)
+"""A day of ticks, one a minute, costs an ether, so that fees outweigh gas."""
+
+
+def stream(timeout_s: int, name: str = "stream") -> Service:
+    workflow = Workflow(name, operator_set=1, threshold="66.67%")
+    workflow.every("1m")
+
+    @workflow.continuous(interval="1m", timeout=timeout_s, until=True)
+    async def value(ctx: Context) -> bool:
+        return False
+
+    return Service.of(workflow)
+
+
+def predict(*services: Service) -> Forecast:
+    return forecast(services, Tariff.at_cost(TERMS), ASSUMED_BASE_FEE_WEI)
+
+
+def budget_warnings(outlook: Forecast, budget: int | None) -> list[str]:
+    findings = FundingReview(outlook, budget=budget).findings()
+    return [finding.text for finding in findings if finding.rule == BUDGET_RULE]
+
+
+@pytest.mark.parametrize("days", [(1,), (7,), (7, 7, 4)])
+def test_the_advised_budget_admits_every_stream_and_a_renewal_beside_a_whole_budget_of_gas(
+    days: tuple[int, ...],
+) -> None:
+    services = [stream(length * DAY_S, f"stream{index}") for index, length in enumerate(days)]
+    outlook, locks = predict(*services), [TERMS.most_fees(service.definition) for service in services]
+    assert sum(locks) + max(locks) < (MAX_BUDGETS_PER_DAY - 1) * outlook.advised_budget
+    assert sum(locks) < MAX_BUDGETS_PER_DAY * outlook.least_budget
+    assert budget_warnings(outlook, None) == []
+
+
+def test_a_budget_that_covers_a_day_but_not_the_lock_is_named_with_the_length_that_fits() -> None:
+    outlook, budget = predict(stream(7 * DAY_S)), 2 * ETHER
+    (start,), (warning,) = outlook.starts, budget_warnings(outlook, budget)
+    assert (start.is_admitted(budget), start.fitting_percent(budget)) == (False, 85)
+    assert "admits no start of stream" in warning
+    assert "85 %" in warning
+    assert predict(stream(7 * DAY_S * 85 // 100)).starts[0].is_admitted(budget)
+
+
+def test_no_shorter_stream_is_advised_if_the_budget_does_not_cover_a_day() -> None:
+    outlook = predict(stream(7 * DAY_S))
+    (warning,) = budget_warnings(outlook, ETHER // 2)
+    assert ("admits no start" in warning, "would fit" in warning) == (True, False)
