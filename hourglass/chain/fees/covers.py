@@ -5,6 +5,7 @@ from typing import Protocol
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import PayableGas
+from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, MARGIN_GAS, Terms
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault_reader import VaultReader
@@ -30,11 +31,12 @@ class Covers(Protocol):
 
 @dataclass(slots=True)
 class VaultCovers:
-    """Implements `Covers` for the vaults that were current at any call of `terms`."""
+    """Implements `Covers` for the current vault and the replaced ones."""
 
     chain: Chain
     _vaults: dict[Address, VaultReader | None] = field(default_factory=dict)
     """The vaults in the order of their installation. None stands for a vault of an earlier kind."""
+    _knows_replaced: bool = False
 
     async def terms(self) -> Terms | None:
         """Return the terms for new executions, or None unless the current vault charges gas at cost."""
@@ -43,8 +45,7 @@ class VaultCovers:
         if address == ZERO_ADDRESS:
             return None
         if address not in self._vaults:
-            reader = VaultReader(self.chain, address)
-            self._vaults[address] = reader if await reader.is_at_cost() else None
+            self._vaults[address] = await self._open(address)
         vault = self._vaults[address]
         return None if vault is None else await vault.terms()
 
@@ -54,7 +55,17 @@ class VaultCovers:
             cover = PayableGas(*await vault.read("coverOf", execution))
             if cover.max_gas_price_wei:
                 return vault.address, cover
-        return None
+        if self._knows_replaced:
+            return None
+        # The execution may have paid a vault that was replaced before this process started.
+        numbered = await read_numbered_vaults(self.chain)
+        replaced = {address: await self._open(address) for address in numbered if address not in self._vaults}
+        self._vaults, self._knows_replaced = replaced | self._vaults, True
+        return await self.cover(execution) if replaced else None
+
+    async def _open(self, address: Address) -> VaultReader | None:
+        reader = VaultReader(self.chain, address)
+        return reader if await reader.is_at_cost() else None
 
 
 def least_lock_wei(terms: Terms, base_fee_wei: int) -> int:

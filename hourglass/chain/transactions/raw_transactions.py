@@ -175,7 +175,7 @@ class TransactionSubmitter:
             partial(decode_receipt, self.calls.machine, self.calls.state_machine), response
         )
         try:
-            credited = await credited_wei(response, self._vaults, self._fee_vault)
+            credited = await credited_wei(response, self._vaults, self._find_vaults)
             credited += await refresh_paid_wei(response, self._verifiers)
         except (RevertedError, *decoding.DECODING_ERRORS):
             # Any contract can emit an event that resembles a credit, even if there is no fee vault.
@@ -188,9 +188,16 @@ class TransactionSubmitter:
         named = [address for view in ("verifier", "ecdsaVerifier") if (address := await read(view))]
         return [*named, *self.known_verifiers]
 
-    async def _fee_vault(self) -> Address:
-        (vault,) = await self.calls.read("feeVault")
-        return Address.parse(vault)
+    async def _find_vaults(self, emitters: set[Address]) -> list[Address]:
+        """Return the current vault, and the replaced ones if there are other emitters. An execution keeps its vault."""
+        from hourglass.chain.fees.numbered_vaults import collect_numbered_vaults
+
+        async def read_slot(slot: int) -> bytes:
+            arguments = str(self.calls.state_machine), hex(slot), "latest"
+            return await self.calls.request_decoded(parse_hex_bytes, "eth_getStorageAt", *arguments)
+
+        current = Address.parse(*await self.calls.read("feeVault"))
+        return [current] if emitters == {current} else [current, *await collect_numbered_vaults(read_slot)]
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """Return a transaction's calldata, or None if the endpoint does not have the transaction."""

@@ -115,19 +115,21 @@ async def refresh_paid_wei(
 
 
 async def credited_wei(
-    receipt: dict[str, Any], vaults: set[Address], find_vault: Callable[[], Awaitable[Address]]
+    receipt: dict[str, Any],
+    vaults: set[Address],
+    find_vaults: Callable[[set[Address]], Awaitable[Collection[Address]]],
 ) -> int:
     """Return the wei that fee vaults credited to the sender, given an `eth_getTransactionReceipt` result.
 
     Any contract can emit the same event, so only logs from `vaults` count. If an unknown contract emitted the event,
-    the state machine's current vault is looked up with `find_vault` and added to `vaults`.
+    `find_vaults` gets the unknown emitters, and the state machine's vaults that it returns are added to `vaults`.
     """
     vault = load_contract("FeeVault")
     logs = [log for log in receipt["logs"] if log["topics"][:1] == ["0x" + vault.event_topic(CREDITED).hex()]]
     if not logs:
         return 0
-    if not {Address.parse(log["address"]) for log in logs} <= vaults:
-        vaults.add(await find_vault())
+    if unknown := {Address.parse(log["address"]) for log in logs} - vaults:
+        vaults.update(await find_vaults(unknown))
     vault_events = [decode_log(vault, log) for log in logs if Address.parse(log["address"]) in vaults]
     credits = [fields for _, fields in filter(None, vault_events)]
     return sum(

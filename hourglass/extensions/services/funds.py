@@ -3,36 +3,22 @@
 from collections.abc import AsyncIterator, Sequence
 
 from hourglass.chain.fees.gas_deposits import GasDeposits
-from hourglass.chain.port import Chain, ChainLog
+from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
+from hourglass.chain.port import ChainLog
 from hourglass.chain.reading.scan_cache import narrow_range_of
-from hourglass.common.keccak import keccak
 from hourglass.extensions.costs.gas_deposits import forecast_gas_deposit
-from hourglass.extensions.delivery.contracts.execution_numbers import COUNT_SLOT
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.services.health import ServiceFunds
 from hourglass.extensions.services.recent_logs import MAX_LOGS
 from hourglass.extensions.services.runs import MACHINE
 from hourglass.extensions.services.sources import Window, fields_of
-from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.schedules.runway import Runway, SpendingRate, measure_spending
 from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
 
 VAULT = "AtCostVault"
 """Every kind of vault has this ABI's `creditOf` and `escrowOf`."""
-VAULTS_SLOT = COUNT_SLOT + 8
-"""The slot of `State.feeVaults`, which has no view."""
-
-
-async def read_numbered_vaults(chain: Chain) -> list[Address]:
-    """Return the vaults in the state machine's storage, oldest first. It needs no search of logs. Raises ChainError."""
-    numbered: list[Address] = []
-    for number in range(1, 2**8):
-        slot = int.from_bytes(keccak(number.to_bytes(WORD_BYTES) + VAULTS_SLOT.to_bytes(WORD_BYTES)))
-        if not any(word := await chain.word_at(chain.state_machine, slot, await chain.head())):
-            break
-        numbered.append(Address(word[-len(ZERO_ADDRESS) :]))
-    return numbered
 
 
 async def list_vaults(window: Window) -> list[Address]:

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import CONTRACT, AtCostVault
+from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError
-from hourglass.extensions.services.funds import read_numbered_vaults
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.plan import BalanceTerms, Plan, Step
 from hourglass.operations.feeds.site import DeploymentSite

@@ -11,8 +11,8 @@ from hourglass.chain.contracts.roles import ROLES, logs_since_start, role_holder
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import CONTRACT, AtCostVault
+from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.terms import Terms
-from hourglass.extensions.services.funds import read_numbered_vaults
 from hourglass.workflow.identifiers import Address
 
 PUSHED_ADDRESS = re.compile(rb"(?=\x7f\0{12}(.{20}))", re.DOTALL)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 import pytest
 from support.chain.at_cost_vault import ETHER, GWEI, AtCost
 from support.chain.backends import ChainUnderTest
-from support.chain.fee_vaults import PRICES, open_vault
+from support.chain.fee_vaults import PRICES, RELEASE_0_8_0, open_vault
 from support.chain.shared_chain import SharedChain, evm
 
 from aggregator.config import AggregatorConfig
@@ -76,6 +76,17 @@ async def test_a_result_offers_the_reimbursed_tip_unless_its_deadline_is_near(sc
 
     late = await scene.send(replace(await scene.result(await scene.start()), is_deadline_near=True))
     assert late.effective_gas_price_wei > GWEI
+
+
+async def test_an_aggregator_that_starts_after_a_switch_knows_the_replaced_vault(scene: Scene) -> None:
+    execution = await scene.start()
+    await AtCost.install(scene.world, RELEASE_0_8_0)
+    aggregator = scene.aggregator()
+    await aggregator.covers.terms()
+    vault, _ = await aggregator.covers.cover(execution)
+    assert vault == scene.fees.vault.address
+    receipt = await aggregator.send(await scene.result(execution), TransactionCause.CREATOR)
+    assert (receipt.is_reimbursed_at_cost, aggregator.sender.spending.shortfalls.count) == (True, 0)
 
 
 async def test_a_result_in_a_gas_spike_waits_for_a_top_up(scene: Scene) -> None:

@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 import yaml
-from support.chain.fee_vaults import RELEASE_0_8_0
+from support.chain.fee_vaults import RELEASE_0_8_0, RELEASE_0_9_0, vault_build
 from support.chain.real_safe import RealSafe
 from support.guides.avs_launch import EARLIER_FEES, Launch, changes, waits
 from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs.config import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE
-from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import Contract
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_9
 from hourglass.errors import ConfigError
 
 pytestmark = pytest.mark.processes
@@ -114,11 +114,12 @@ async def test_the_plan_warns_of_what_a_swap_would_break_and_the_owner_can_aband
     assert (changes(abandoned), contracts(abandoned)["fee_vault"]) == ([], earlier)
 
 
-async def test_the_vault_of_0_8_0_stays_until_the_file_names_its_replacement(
-    launch: Launch, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("release", [RELEASE_0_9_0, pytest.param(RELEASE_0_8_0, marks=pytest.mark.soak)])
+async def test_a_released_vault_stays_until_the_file_names_its_replacement(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch, release: str
 ) -> None:
     def load_released(name: str) -> Contract:
-        return Build(name, RELEASE_0_8_0 if "Vault" in name else None).contract
+        return vault_build(name, release if "Vault" in name else None).contract
 
     launch.edit(fees=DEFAULT_FEES)
     with monkeypatch.context() as patched:
@@ -127,7 +128,13 @@ async def test_the_vault_of_0_8_0_stays_until_the_file_names_its_replacement(
     earlier, plan = await connected_vault(launch), await launch.plan()
     assert (changes(plan), contracts(plan)["fee_vault"]) == ([], earlier)
     network = "--network", str(launch.file.with_name("network.yaml"))
-    assert "cash" in str(await launch.command("doctor", "contracts", *network))
+    assert "vault" in (flaws := str(await launch.command("doctor", "contracts", *network)))
+    assert ("upgrade#move-to-a-new-vault" in flaws, "cash" in flaws) == (True, release == RELEASE_0_8_0)
+
+    lock = launch.file.with_suffix(".lock")
+    assert str(GAS_DEPOSITS) in lock.read_text()
+    lock.write_text(lock.read_text().replace(str(GAS_DEPOSITS), str(GAS_DEPOSITS_0_9)))
+    assert contracts(await launch.plan())["gas_deposits"] == str(GAS_DEPOSITS)
 
     (named,) = re.findall(r'`chain.contracts.fee_vault: "(0x\w+)"`', notes(plan))
     launch.edit(chain=launch.settings()["chain"] | {"contracts": {"fee_vault": named}})
@@ -136,4 +143,4 @@ async def test_the_vault_of_0_8_0_stays_until_the_file_names_its_replacement(
     done = await launch.plan()
     assert (changes(done), await connected_vault(launch)) == ([], named)
     assert "vault" not in notes(done)
-    assert "cash" not in str(await launch.command("doctor", "contracts", *network))
+    assert "move-to-a-new-vault" not in str(await launch.command("doctor", "contracts", *network))

@@ -11,7 +11,7 @@ from integration.cli.test_one_balance import (
     install_vault,
     said,
 )
-from support.chain.fee_vaults import RELEASE_0_8_0, TERMS
+from support.chain.fee_vaults import RELEASE_0_8_0, RELEASE_0_9_0, TERMS
 from support.projects.declared_projects import Author
 
 from hourglass.chain.calls import CallContract
@@ -26,7 +26,6 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 pytestmark = pytest.mark.processes
 DELAY_S = 600
-RELEASE_0_9_0 = "e86bcb3c"
 
 
 async def deploy(payer: Payer, name: str, *arguments: object, release: str | None = None) -> Address:

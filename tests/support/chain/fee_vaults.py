@@ -34,8 +34,14 @@ PRICES = FeeSchedule(
 """The protocol gets a tenth of a phase's fee, and the operators get the rest."""
 TERMS = FeesConfig.model_validate(DEFAULT_FEES).terms(RECIPIENT)
 RELEASE_0_8_0 = "4362441f"
+RELEASE_0_9_0 = "e86bcb3c"
 DEPLOY_GAS = 5_000_000
 BASE_FEE_WEI = 15 * 10**9
+
+
+def vault_build(name: str, release: str | None) -> Build:
+    """Return a release's build of the vault or one of its modules. 0.9.0 kept the module for payouts."""
+    return Build(name, RELEASE_0_8_0 if (name, release) == ("VaultPayouts", RELEASE_0_9_0) else release)
 
 
 async def raise_base_fee(chain: EvmChain) -> None:
@@ -62,7 +68,7 @@ async def open_at_cost_vault(
     sender, machine = TransactionSender(chain, admin), chain.state_machine
 
     async def deploy(name: str, *arguments: Address) -> Address:
-        code = Build(name, release).contract.encode_creation_code(machine, *arguments)
+        code = vault_build(name, release).contract.encode_creation_code(machine, *arguments)
         await deploy_if_missing(chain, sender, code)
         return compute_create2_address(code)
 

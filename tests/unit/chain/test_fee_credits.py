@@ -36,8 +36,8 @@ def log(emitter: Address, token: str, account: Address, amount: int) -> dict[str
     ],
 )
 async def test_ether_credit_from_the_vault_is_counted(logs: list[dict[str, Any]], credited: int) -> None:
-    async def find_vault() -> Address:
-        return VAULT
+    async def find_vault(_emitters: set[Address]) -> list[Address]:
+        return [VAULT]
 
     receipt = {"from": str(SENDER), "logs": logs}
     assert await credited_wei(receipt, set(), find_vault) == credited

@@ -109,7 +109,9 @@ class DeliveryPayments:
         phase = await self.chain.phase(arguments.execution_id, arguments.phase_index)
         if phase is None or sender not in phase.aggregators or phase.as_of > phase.deadline + OVERDRAFT_S:
             return 0
-        return (await vault.account(workflow.creator)).available_to_finish
+        # Only the execution's cover reflects the vault's daily bound, which other executions' locks count against.
+        cover_wei, _ = await vault.read("coverOf", arguments.execution_id)
+        return min((await vault.account(workflow.creator)).available_to_finish, int(cover_wei))
 
     async def _find_workflow(self, arguments: DeliveryArguments) -> RegisteredWorkflow | None:
         if arguments.workflow_id is not None:
