@@ -11,7 +11,9 @@ from hourglass.chain.contracts.builds import Build
 from hourglass.chain.fees.gas_deposits import (
     DEPOSITS_0_9_FEATURE,
     DEPOSITS_FEATURE,
+    GAS_DEPOSITS,
     GAS_DEPOSITS_0_8,
+    GAS_DEPOSITS_0_9,
     GasDeposits,
     build_call,
 )
@@ -188,6 +190,32 @@ async def test_a_first_deposit_goes_where_an_aggregator_of_0_8_0_serves_it(autho
         assert (await author.gas(owner, DESTINATION))[:2] == ("1 ETH", "0.1 ETH")
         assert (await contracts_in_use())[1] != GAS_DEPOSITS_0_8
         await author.publish()
+        assert author.sent == []
+
+
+async def test_a_deposit_for_aggregators_of_0_9_0_moves_with_its_parts_once_they_upgrade(
+    author: Author,
+) -> None:
+    user, owner = author.user, author.account.address
+
+    async def publish(*names: str) -> tuple[Address, str, str]:
+        for name in names:
+            declare_results(author, name, "0.1 ether")
+            await author.publish()
+        async with (
+            open_silent_payer(load_network(user.folder / "network.yaml")) as payer,
+            open_site(payer, DESTINATION) as site,
+        ):
+            address = (await GasDeposits.of_sponsor(site.target.chain, owner)).address
+        return address, *(await author.gas(owner, DESTINATION))[:2]
+
+    status = {"features": [name for name in FEATURES if name != DEPOSITS_FEATURE]}
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json=status)) as url:
+        user.settings["aggregators"] = [url]
+        assert await publish("first", "second") == (GAS_DEPOSITS_0_9, "2 ETH", "0.2 ETH")
+        status["features"] = list(FEATURES)
+        assert await publish("first") == (GAS_DEPOSITS, "2 ETH", "0.2 ETH")
+        assert await publish("second", "first") == (GAS_DEPOSITS, "2 ETH", "0.2 ETH")
         assert author.sent == []
 
 
