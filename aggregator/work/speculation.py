@@ -153,7 +153,8 @@ class SpeculativeExecutor:
                     "An earlier phase started on-chain with different parameters than were forecast.",
                 )
             position = [*speculative.certified].index(call.phase_index)
-            placed = replace(call, is_contested=batch.is_contested, place=position)
+            is_followed = position + 1 < len(speculative.certified)
+            placed = replace(call, is_contested=batch.is_contested, place=position, is_followed=is_followed)
             if await self._may_miss_deadline(call.execution_id, speculative):
                 # If this result or one that it needs is mined too late, a companion reverts at this node's cost.
                 return await self.send(placed)

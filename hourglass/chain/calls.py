@@ -160,6 +160,8 @@ class SubmitPhaseResult(BaseCall):
     """
     place: int = field(default=0, compare=False, repr=False)
     """The call's sort key within a batch. A phase's result must follow the results of the phases that it depends on."""
+    is_followed: bool = field(default=False, compare=False, repr=False)
+    """True if a result with a later `place` is being sent at the same moment, and should share the transaction."""
     gas_profile_key: Hashable = field(default=None, compare=False, repr=False)
     """A cache key for gas estimates. Results with the same key and the same length share one estimate. None disables
     the cache.

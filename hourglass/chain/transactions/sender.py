@@ -274,8 +274,8 @@ class TransactionSender:
 
     async def _send_pending_batch(self, group: _PendingBatch, cause: TransactionCause) -> list[SendResult]:
         async with self._lock:
-            if all(isinstance(call, SubmitPhaseResult) and call.place for call in group.calls):
-                await asyncio.sleep(0.001)  # The results that these depend on were released at the same time.
+            if _lacks_released_results(group.calls):
+                await asyncio.sleep(0.001)  # They were released at the same time, and are about to join.
             self._close_batch(group, cause)
             return await self._send_batched(group.calls, cause)
 
@@ -376,6 +376,14 @@ class TransactionSender:
             return await self._broadcaster.estimate(call, after_pool)
         except RevertedError as refusal:
             return refusal
+
+
+def _lacks_released_results(calls: Sequence[Call]) -> bool:
+    """Return True if results that belong before or after these calls are missing from them."""
+    results = [call for call in calls if isinstance(call, SubmitPhaseResult)]
+    if not results:
+        return False
+    return all(result.place for result in results) or max(results, key=attrgetter("place")).is_followed
 
 
 def _lacks_funds(result: SendResult) -> bool:

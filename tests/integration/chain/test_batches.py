@@ -54,6 +54,21 @@ async def test_results_that_are_ready_together_share_a_transaction(world: ChainU
         assert completed.submitter == world.admin.address
 
 
+async def test_a_result_waits_for_the_one_that_was_released_with_it(world: ChainUnderTest) -> None:
+    first, second = await submissions(world, 2)
+    sender = TransactionSender(world.chain, world.admin, timeout_s=TIMEOUT_S)
+
+    async def send_after_the_first_batch_has_begun() -> Receipt:
+        for _ in range(2):
+            await asyncio.sleep(0)
+        return await sender.send(replace(second, place=1))
+
+    receipts = await asyncio.gather(
+        sender.send(replace(first, is_followed=True)), send_after_the_first_batch_has_begun()
+    )
+    assert receipts[0].tx_hash == receipts[1].tx_hash
+
+
 async def test_strangers_results_share_no_transaction_with_others_and_are_counted_once(
     world: ChainUnderTest,
 ) -> None:

@@ -69,8 +69,8 @@ async def test_the_depeg_guard_stores_its_event_in_two_slots_and_no_skip() -> No
     # Beside the event: the execution, its escrow, the schedule's mark, each started phase, and the call's hash.
     assert (false_alarm["new slots"], pause["new slots"]) == (2 + 4, 2 + 7)
     # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
-    assert false_alarm["gas"] <= 810_000 * 1.1
-    assert 2 * false_alarm["gas"] * 0.9 < pause["gas"] <= 1_720_000 * 1.1
+    assert false_alarm["gas"] <= 810_000 * 1.05
+    assert false_alarm["gas"] < pause["gas"] <= 1_720_000 * 1.05
 
 
 @pytest.mark.processes

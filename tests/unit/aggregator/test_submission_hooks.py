@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
-from aggregator.work.speculation import SpeculativeExecutor
+from aggregator.work.speculation import SpeculativeExecution, SpeculativeExecutor
 from hourglass.chain.calls import Call, SubmitPhaseResult
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round
@@ -43,3 +43,27 @@ def test_nothing_accompanies_a_result_that_may_miss_its_deadline_or_follows_such
     run_simulated(main, 1)
     assert len(mined) == 2
     assert [each.args[0].phase_index for each in companion.await_args_list] == accompanied
+
+
+def test_only_a_result_with_a_later_one_in_its_batch_is_marked_as_followed() -> None:
+    async def mine(_call: Call) -> None:
+        await asyncio.sleep(12)
+
+    send = AsyncMock(side_effect=mine)
+
+    async def main() -> None:
+        turns = LeaderRotation(Address(bytes(20)), TimingConfig(block_s=12))
+        executor = SpeculativeExecutor(Mock(turns=turns, history=Mock(executions={})), send, Mock())
+        executor.block_at = asyncio.get_running_loop().time()
+        execution_id = ExecutionId(bytes(32))
+        executor.executions[execution_id] = SpeculativeExecution(running_phases={PhaseIndex(1)})
+        async with asyncio.TaskGroup() as group:
+            for index in map(PhaseIndex, range(2)):
+                group.create_task(
+                    executor.submit(SubmitPhaseResult(execution_id, index, Round(0), b"", Mock()))
+                )
+                await asyncio.sleep(1)
+
+    run_simulated(main, 1)
+    sent = {awaited.args[0].phase_index: awaited.args[0].is_followed for awaited in send.await_args_list}
+    assert sent == {0: True, 1: False}
