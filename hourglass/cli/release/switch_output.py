@@ -9,6 +9,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.operations.releases.handover import Handover
 from hourglass.operations.releases.restarts import Restart
 from hourglass.operations.releases.switching import Switch, SwitchOptions
+from hourglass.operations.review.exposure import Exposure
 
 
 def switch_exit_code(switch: Switch, options: SwitchOptions) -> Exit:
@@ -86,9 +87,19 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
             for feed in switch.declared.feeds
         ],
         "forecast": None if switch.declared.funding is None else switch.declared.funding.as_json(),
-        "owner can take": None if switch.declared.exposure is None else switch.declared.exposure.as_json(),
+        "owner can take": None
+        if switch.declared.exposure is None
+        else _exposure_fields(switch.declared.exposure),
         "blockers": [{"detail": each.detail, "commands": list(each.commands)} for each in switch.blockers],
         "started": [f"0x{execution.hex()}" for execution in switch.declared.started],
+    }
+
+
+def _exposure_fields(exposure: Exposure) -> dict[str, str | bool]:
+    return {
+        "balance": str(exposure.balance),
+        "per day": str(exposure.per_day),
+        "is capped": exposure.is_capped,
     }
 
 

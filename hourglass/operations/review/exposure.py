@@ -1,7 +1,6 @@
 """The most that the AVS's owner could take from a balance in the fee vault, by upgrading the state machine."""
 
 from dataclasses import dataclass
-from typing import Any
 
 from hourglass.chain.fees.terms import MAX_BUDGETS_PER_DAY
 from hourglass.operations.review.funding_review import format_wei
@@ -37,7 +36,3 @@ class Exposure:
             else "This vault is not this release's build, so no budget is known to limit that."
         )
         return f"{subject} the whole balance of {balance} at once, {locks}. {reason}"
-
-    def as_json(self) -> dict[str, Any]:
-        """Return the amounts for JSON output, as decimal strings in wei."""
-        return {"balance": str(self.balance), "per day": str(self.per_day), "is capped": self.is_capped}
