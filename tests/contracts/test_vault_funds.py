@@ -34,11 +34,17 @@ RAW_WRITES = {"sstore", "tstore", "delegatecall", "callcode", "selfdestruct"}
 @pytest.fixture(scope="module")
 def trees(compiled: ModuleType) -> dict[str, Node]:
     """The syntax trees of the vault, its modules and all that they import from this project, by path."""
-    artifacts = (
-        json.loads(path.read_text("utf-8")) for path in (CONTRACTS / "out/vault").glob("*.sol/*.json")
-    )
-    by_path = {artifact["ast"]["absolutePath"]: artifact["ast"] for artifact in artifacts}
-    return {path: tree for path, tree in by_path.items() if path.startswith("src/")}
+    folder = CONTRACTS / "out/vault"
+    # The folder also keeps the artifacts of deleted contracts, which the cache's index omits.
+    index = json.loads((CONTRACTS / "cache/vault/solidity-files-cache.json").read_text("utf-8"))
+    return {
+        path: json.loads((folder / build["path"]).read_text("utf-8"))["ast"]
+        for path, source in index["files"].items()
+        if path.startswith("src/")
+        for versions in source["artifacts"].values()
+        for profiles in versions.values()
+        for build in profiles.values()
+    }
 
 
 def nodes_of(tree: Any, *kinds: str) -> Iterator[Node]:

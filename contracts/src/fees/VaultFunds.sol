@@ -129,7 +129,10 @@ abstract contract VaultFunds is IAtCostVault {
         Budget storage budget = _budgets[payer];
         uint256 balance = _accounts[payer].balance;
         uint256 opening = budget.day == _today() ? budget.opening : balance;
-        return Math.saturatingSub(balance, Math.saturatingSub(opening, DAY_BUDGETS * budget.perDay));
+        unchecked {
+            uint256 floor = _excess(opening, DAY_BUDGETS * budget.perDay);
+            return _excess(balance, floor);
+        }
     }
 
     /// @dev The only way in which anyone but its owner lowers a balance that has a budget.
@@ -170,11 +173,18 @@ abstract contract VaultFunds is IAtCostVault {
         amount = account.balance;
         _setBalance(account, 0);
         Budget storage budget = _budgets[msg.sender];
-        if (budget.day == _today()) budget.opening = uint96(Math.saturatingSub(budget.opening, amount));
+        if (budget.day == _today()) budget.opening = uint96(_excess(budget.opening, amount));
     }
 
     function _setOwnBudget(uint80 perDay) internal {
         _budgets[msg.sender].perDay = perDay;
+    }
+
+    /// @dev `Math.saturatingSub` multiplies instead of branching, which is too slow to prove.
+    function _excess(uint256 amount, uint256 limit) private pure returns (uint256) {
+        unchecked {
+            return amount > limit ? amount - limit : 0;
+        }
     }
 
     function _setBalance(Account storage account, uint256 balance) private {

@@ -295,18 +295,25 @@ abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
         else _undebit(payer, amount);
     }
 
-    /// @dev A replaced vault has no next fees, so its rebate goes to the AVS. The AVS's owner could take it anyway, with
-    /// executions of its own. A state machine that does not respond has not replaced the vault.
     function _releaseRebateIfReplaced() internal {
+        if (_shared.rebate != 0 && _isReplaced()) _releaseRebate();
+    }
+
+    /// @dev A replaced vault has no next fees, so its rebate goes to the AVS. The AVS's owner could take it anyway, with
+    /// executions of its own.
+    function _releaseRebate() internal {
         uint256 rebate = _shared.rebate;
-        if (rebate == 0) return;
-        try machine.feeVault() returns (address current) {
-            if (current == address(this)) return;
-        } catch {
-            return;
-        }
         _setRebate(0);
         _give(_current().protocolRecipient, rebate);
+    }
+
+    /// @dev A state machine that does not respond has not replaced the vault.
+    function _isReplaced() internal view returns (bool) {
+        try machine.feeVault() returns (address current) {
+            return current != address(this);
+        } catch {
+            return false;
+        }
     }
 
     // ── Pools and streams ────────────────────────────────────────────────────────────────────────────

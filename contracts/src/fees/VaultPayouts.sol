@@ -114,10 +114,12 @@ contract VaultPayouts is VaultLedger {
         _setWithheld(_reports[id], 0);
         _reports[id].isOpen = false;
         emit SharesForfeited(id, amount);
+        // Read before the measurement, so that the sender is reimbursed for it.
+        bool isReplaced = _isReplaced();
         uint256 cost = _positionOf(msg.sender) == 0 ? 0 : Math.min(amount, _costSince(gasAtStart, _current()));
         _setRebate(_shared.rebate + amount - cost);
         _give(msg.sender, cost);
-        _releaseRebateIfReplaced();
+        if (isReplaced) _releaseRebate();
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────

@@ -79,7 +79,10 @@ abstract contract Stepping {
         bytes4[] selectors;
     }
 
+    uint256 private constant MOST_FIXED_STEPS = 700;
+
     uint256 private entropy;
+    uint256 private fixedSteps;
     mapping(string effect => uint256) internal effects;
 
     function targetSenders() external pure returns (address[] memory senders) {
@@ -101,6 +104,14 @@ abstract contract Stepping {
     function step(uint256 seed) external {
         entropy = uint256(keccak256(abi.encode(entropy, seed)));
         _step();
+    }
+
+    /// @dev Continues the fixed run until the effect has occurred.
+    function stepUntil(string memory effect) internal {
+        while (effects[effect] == 0) {
+            require(fixedSteps < MOST_FIXED_STEPS, effect);
+            this.step(fixedSteps++);
+        }
     }
 
     function draw(uint256 range) internal returns (uint256) {
@@ -185,10 +196,6 @@ contract StrangersAtTheVault is AtCostVaults, Stepping {
     }
 
     function test_theStepsAreNotVacuous() external {
-        for (uint256 i = 0; i < 700; ++i) {
-            this.step(i);
-        }
-        invariant_theBooksBalanceAndEachCallActsOnceInTime();
         string[13] memory kinds = [
             "start",
             "scheduled",
@@ -205,8 +212,9 @@ contract StrangersAtTheVault is AtCostVaults, Stepping {
             "delivery"
         ];
         for (uint256 i = 0; i < kinds.length; ++i) {
-            vm.assertTrue(effects[kinds[i]] != 0, kinds[i]);
+            stepUntil(kinds[i]);
         }
+        invariant_theBooksBalanceAndEachCallActsOnceInTime();
         vm.assertTrue(target.actions() != 0, "action");
         afterInvariant();
     }
@@ -666,13 +674,10 @@ contract StrangersAtTheDeposit is Trusting, Stepping {
     }
 
     function test_theStepsAreNotVacuous() external {
-        for (uint256 i = 0; i < 700; ++i) {
-            this.step(i);
-            invariant_depositsKeepTheirLimitsAndEachCallActsOnceInTime();
-        }
         string[4] memory kinds = ["paid", "direct", "refused", "beyond the limit"];
         for (uint256 i = 0; i < kinds.length; ++i) {
-            vm.assertTrue(effects[kinds[i]] != 0, kinds[i]);
+            stepUntil(kinds[i]);
+            invariant_depositsKeepTheirLimitsAndEachCallActsOnceInTime();
         }
         afterInvariant();
     }

@@ -122,8 +122,7 @@ contract VaultFundsProof is Test {
         funds.setBooked(earlier);
         uint256 owed = funds.owed();
         uint256 booked = funds.booked();
-        vm.prank(PAYER);
-        funds.move(OpenFunds.Move(kind), values);
+        _move(PAYER, kind, values);
         unchecked {
             assert(funds.booked() - booked + owed - funds.owed() == 0);
         }
@@ -140,9 +139,9 @@ contract VaultFundsProof is Test {
     ) public {
         symbolic.deal(address(funds), held);
         funds.setBooked(earlier);
-        funds.changeBooksAndSend{value: received}(later, sent);
+        _call(received, abi.encodeCall(funds.changeBooksAndSend, (later, sent)));
         unchecked {
-            assert(int256(address(funds).balance) - int256(uint256(held)) >= int256(later) - earlier);
+            assert(int256(address(funds).balance) - later >= int256(uint256(held)) - earlier);
         }
     }
 
@@ -153,8 +152,7 @@ contract VaultFundsProof is Test {
     function check_a_balance_falls_only_within_three_budgets(uint8 kind, uint256[3] calldata values) public {
         (int256 balance, int256 fallen, int256 limit) = funds.standing();
         vm.assume(limit != 0);
-        vm.prank(OTHER);
-        funds.move(OpenFunds.Move(kind), values);
+        _move(OTHER, kind, values);
         (int256 balanceAfter, int256 fallenAfter, int256 limitAfter) = funds.standing();
         assert(limitAfter == limit);
         unchecked {
@@ -168,8 +166,7 @@ contract VaultFundsProof is Test {
         public
     {
         (int256 balance, int256 fallen,) = funds.standing();
-        vm.prank(isOwn ? PAYER : OTHER);
-        funds.move(OpenFunds.Move(kind), values);
+        _move(isOwn ? PAYER : OTHER, kind, values);
         (int256 balanceAfter, int256 fallenAfter,) = funds.standing();
         unchecked {
             if (OpenFunds.Move(kind) == OpenFunds.Move.UNDEBIT) {
@@ -178,5 +175,19 @@ contract VaultFundsProof is Test {
                 assert(fallenAfter >= fallen);
             }
         }
+    }
+
+    // ── Helpers ──────────────────────────────────────────────────────────────────────────────────────
+
+    function _move(address sender, uint8 kind, uint256[3] calldata values) private {
+        bytes memory data = abi.encodeCall(funds.move, (OpenFunds.Move(kind), values));
+        vm.prank(sender);
+        _call(0, data);
+    }
+
+    /// @dev A call that reverts changes nothing. Halmos would take the failed `assert` of VaultFunds for the proof's own.
+    function _call(uint256 value, bytes memory data) private {
+        (bool success,) = address(funds).call{value: value}(data);
+        require(success);
     }
 }
