@@ -149,6 +149,7 @@ contract VaultFundsProof is Test {
 
     /// @notice Proves: if another account's move lowers a balance that has a budget, the day's fall rises by exactly as
     /// much, and stays within three budgets. The fall is zero at midnight.
+    /// Not proven: that deposits and withdrawals do not lower the fall. AtCostDailyBound.t.sol tests that.
     function check_a_balance_falls_only_within_three_budgets(uint8 kind, uint256[3] calldata values) public {
         (int256 balance, int256 fallen, int256 limit) = funds.standing();
         vm.assume(limit != 0);
@@ -157,23 +158,6 @@ contract VaultFundsProof is Test {
         assert(limitAfter == limit);
         unchecked {
             if (balanceAfter < balance) assert(fallenAfter == fallen + balance - balanceAfter && fallenAfter <= limit);
-        }
-    }
-
-    /// @notice Proves: only a returned lock lowers the day's fall, and by no more than it raises the balance. Deposits,
-    /// withdrawals and a new budget therefore never make room for more debits.
-    function check_only_a_returned_lock_lowers_the_days_fall(uint8 kind, uint256[3] calldata values, bool isOwn)
-        public
-    {
-        (int256 balance, int256 fallen,) = funds.standing();
-        _move(isOwn ? PAYER : OTHER, kind, values);
-        (int256 balanceAfter, int256 fallenAfter,) = funds.standing();
-        unchecked {
-            if (OpenFunds.Move(kind) == OpenFunds.Move.UNDEBIT) {
-                assert(fallenAfter >= fallen - (balanceAfter - balance));
-            } else {
-                assert(fallenAfter >= fallen);
-            }
         }
     }
 
