@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, MutableMapping
 from contextlib import ExitStack, contextmanager
 from math import inf
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NoReturn
 from unittest.mock import patch
 
@@ -27,6 +28,8 @@ def isolated(clock: Callable[[], float], cache: Path, seed: int, hear: LogListen
         # A throttle sleeps for as long as it has computed, so a life would depend on the machine's speed.
         "hourglass.monitoring.event_loop.MIN_SLICE_S": inf,
         "hourglass.testing.fakes.bus.RECONNECT_S": BUS_POLL_S,
+        # The agent's refusal names a handler's error and its line. Every operator would print a traceback too.
+        "hourglass.testing.direct_performer.traceback": SimpleNamespace(print_exception=lambda _error: None),
         # No disk loses its power here, and flushing the journals would take half of a life's time.
         "agent.journal.sqlite.SQLITE_PRAGMAS": ("PRAGMA synchronous = OFF",),
         "agent.journal.sqlite.sync_data": lambda _descriptor: None,
@@ -34,8 +37,6 @@ def isolated(clock: Callable[[], float], cache: Path, seed: int, hear: LogListen
     with ExitStack() as stack:
         for target, value in replacements.items():
             stack.enter_context(patch(target, value))
-        # The agent's refusal names a handler's error and its line. Every operator would print a traceback too.
-        stack.enter_context(patch("hourglass.testing.direct_performer.traceback"))
         stack.enter_context(patch.dict(os.environ, XDG_CACHE_HOME=str(cache)))
         stack.enter_context(_logging_to(hear))
         stack.callback(random.setstate, random.getstate())
