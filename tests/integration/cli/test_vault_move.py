@@ -13,6 +13,7 @@ from integration.cli.test_one_balance import (
 )
 from support.chain.fee_vaults import RELEASE_0_8_0, RELEASE_0_9_0, TERMS
 from support.projects.declared_projects import Author
+from surface.entries import SNAPSHOT, breaks, read_snapshot
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.builds import Build
@@ -32,6 +33,17 @@ async def deploy(payer: Payer, name: str, *arguments: object, release: str | Non
     build = Build(name, release)
     await payer.deploy(name, build.contract.encode_creation_code(*arguments))
     return build.create2_address(*arguments)
+
+
+async def assert_recorded_fields(author: Author, case: str) -> None:
+    """Compare `fees show` with the snapshot of the fields that exist only around a switch."""
+    answer = await author.user.run_json("fees", "show")
+    types = {f"fees show ({case}): {name}": type(value).__name__ for name, value in answer.items()}
+    recorded = {
+        key: kind for key, kind in read_snapshot(SNAPSHOT / "answers")["vault-move"].items() if case in key
+    }
+    assert recorded
+    assert breaks(recorded, types) == []
 
 
 @dataclass
@@ -118,6 +130,7 @@ async def test_a_payer_that_publishes_while_the_switch_waits_misses_no_start(
     await author.publish()
     assert author.sent == []
     assert await switch.start(own) == switch.old
+    await assert_recorded_fields(author, "before a switch")
 
     assert await switch.advance(DELAY_S) == "done"
     assert await switch.start(other) == switch.new, "one publication keeps every service running"
@@ -125,6 +138,7 @@ async def test_a_payer_that_publishes_while_the_switch_waits_misses_no_start(
     shown = await said(author, *author.write())
     assert (shown.count(withdraw), author.sent) == (2, []), "for the balance, and for the running execution"
     assert withdraw in await said(author, "fees", "show")
+    await assert_recorded_fields(author, "after a switch")
     assert withdraw in " ".join((await author.user.run("status")).output.split())
     async with connect(author) as payer:
         assert await AtCostVault(payer.chain, switch.new).sponsors(payer.address, Address.parse(deliveries))
