@@ -75,14 +75,19 @@ class Invocation:
 
     def to_performer_call(self, timeout_s: float, ends: ChainTime | None = None) -> PerformerCall:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
-        request, snapshot, chain = self.request, self.snapshot, None
-        slot, phase, view = request.slot, snapshot.phase, snapshot.view
+        request = self.request
+        snapshot = self.snapshot
+        chain = None
+        slot = request.slot
+        phase = snapshot.phase
+        view = snapshot.view
         chains = None
         state_at = None if self.read_point is None else self.read_point.state_at
         if self.read_point is not None:
             # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
             until = asyncio.get_running_loop().time() + timeout_s * READ_TIMEOUT_FRACTION
-            at, reads = self.read_point.at, open_reads(self.read_point, until)
+            at = self.read_point.at
+            reads = open_reads(self.read_point, until)
             chain = ChainReader(at.block, at.time, reads)
             # A stream that does not read the source chain may keep an old source block.
             reads_heads = slot.tick and self.read_point.is_latest
@@ -171,7 +176,9 @@ class Handlers:
         `StreamValue`.
         """
         self.raise_if_given_up(code)
-        snapshot, slot, key = code.snapshot, code.request.slot, self._work_key(code)
+        snapshot = code.snapshot
+        slot = code.request.slot
+        key = self._work_key(code)
         view = snapshot.view
         ends = snapshot.schedule.close_time(slot.tick) if slot.tick else view.deadline
         # A tick's window closes by block time, not by the local clock.
@@ -186,7 +193,8 @@ class Handlers:
             if error.reason is Reason.PERMANENT_ERROR:
                 self._permanent_errors[key] = error.detail, error.frames
             raise
-        phase, limit = snapshot.phase, snapshot.observation_limit
+        phase = snapshot.phase
+        limit = snapshot.observation_limit
         require_value_size(value, phase, slot.kind, limit)
         await check_result(value, work.public_inputs, self._secrets_for(snapshot))
         if not slot.tick or not snapshot.schedule.keeps_latest:
@@ -237,7 +245,9 @@ class Handlers:
         """Combine the proposed observations into one encoded result. Each is weighted by its operator's first stake
         weight.
         """
-        view, table, tick = snapshot.view, snapshot.table, proposal.slot.tick
+        view = snapshot.view
+        table = snapshot.table
+        tick = proposal.slot.tick
         if tick and snapshot.schedule.format is StreamFormat.KEYED:
             return self.keyed_ticks.reduce(proposal, snapshot)
         observations = [
@@ -281,12 +291,14 @@ def encode_stream_tick(
     count: int,
 ) -> bytes:
     """Check a stream handler's value, and encode it as the tick's observation. Raises HandlerError."""
-    max_bytes, format = schedule.max_value_bytes, StreamFormat.PLAIN
+    max_bytes = schedule.max_value_bytes
+    format = StreamFormat.PLAIN
     if schedule.sends_calls:
         max_bytes = observation_limit - HEADER_BYTES
     elif (plan := keyed_plan_of(phase)) is not None:
         check_vector(observed.value, plan.max_keys)
-        max_bytes, format = observation_limit - HEADER_BYTES, StreamFormat.KEYED
+        max_bytes = observation_limit - HEADER_BYTES
+        format = StreamFormat.KEYED
     return encode_stream_observation(
         observed.value, observed.stop, schedule.due_time(tick), count, max_bytes, format
     )

@@ -166,7 +166,8 @@ class MessageLanes:
         self._return_to_intake(ticket)
         self._leave_intake()
         lane = self._lane_for(owner, ticket.is_tick)
-        ticket.lane, ticket.owner = lane, owner
+        ticket.lane = lane
+        ticket.owner = owner
         if lane.running < lane.limit and not lane.waiting:
             lane.running += 1
             return None
@@ -204,7 +205,8 @@ class MessageLanes:
         elif (max_calls := self.max_calls(creator)) is not None:
             limit = MESSAGES_PER_CALL * max_calls
         else:
-            owner, limit = Owner(Origin.UNACCEPTED), LIMITS[Origin.UNACCEPTED]
+            owner = Owner(Origin.UNACCEPTED)
+            limit = LIMITS[Origin.UNACCEPTED]
         lane = self._lanes.get((owner, is_tick))
         if lane is None and origin is Origin.LOCAL and self._lane_counts[origin] >= MAX_LOCAL_LANES:
             owner = Owner(origin)

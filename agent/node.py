@@ -83,7 +83,9 @@ async def run(
     limit.
     """
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS))
-    chain, bus, signer = connections.chain, connections.bus, connections.signer
+    chain = connections.chain
+    bus = connections.bus
+    signer = connections.signer
     identity = Identity(
         signer.operator,
         chain.chain_id,
@@ -230,7 +232,8 @@ class AgentNode:
             finally:
                 while self._timers:
                     self._timers.popitem()[1].cancel()
-            tasks, self.main_tasks = self.main_tasks, ()
+            tasks = self.main_tasks
+            self.main_tasks = ()
             for task in tasks:
                 task.cancel()
             self.io.lanes.drop_waiting()
@@ -240,10 +243,8 @@ class AgentNode:
         return await self.connections.bus.count_listeners(*self._consumer_settings(config))
 
     def _consumer_settings(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], MetadataProvider]:
-        durable, subjects = (
-            agent_consumer_name(self.identity.operator),
-            requests_filter(configured_operator_sets(config)),
-        )
+        durable = agent_consumer_name(self.identity.operator)
+        subjects = requests_filter(configured_operator_sets(config))
         return PHASES.name, durable, subjects, self.connections.handlers.bus_metadata
 
     async def _receive_all(self, deliveries: AsyncIterator[Delivery]) -> None:

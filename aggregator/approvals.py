@@ -49,10 +49,8 @@ class Approvals:
                 not from an allowlisted approver for this attempt.
             ChainError: A contract account's signature cannot be checked at the moment.
         """
-        phase, started = (
-            await self._phase_definition(execution_id, index),
-            self._find_open_attempt(execution_id, index),
-        )
+        phase = await self._phase_definition(execution_id, index)
+        started = self._find_open_attempt(execution_id, index)
         conditions = () if phase is None else multisig_conditions(phase)
         if started is None or not conditions:
             raise ConfigError(Reason.NOT_WAITING, f"Phase {index} is not waiting for an approval.")

@@ -266,12 +266,16 @@ class RetryState:
 
     def reset(self, now: float) -> None:
         """Reset the retry state as if the job had just become due."""
-        self.state, self.since, self.next_try, self.error = WorkState.DUE, now, 0.0, ""
+        self.state = WorkState.DUE
+        self.since = now
+        self.next_try = 0.0
+        self.error = ""
         self.tries = self.paid_failures = self.delays = self.rechecks = 0
 
     def mark_done(self, now: float) -> None:
         """Mark the job as completed, and schedule a recheck in case its event never arrives."""
-        self.state, self.error = WorkState.SENT, ""
+        self.state = WorkState.SENT
+        self.error = ""
         self.next_try = now + min(
             self.policy.event_timeout_s * RECHECK_BACKOFF_FACTOR**self.rechecks, MAX_RECHECK_INTERVAL_S
         )
@@ -305,7 +309,8 @@ class RetryState:
     def mark_terminal(self, state: WorkState, error: str) -> None:
         """Put the job in a terminal state, so that it is not retried."""
         self.tries += 1
-        self.state, self.error = state, error
+        self.state = state
+        self.error = error
 
 
 @dataclass(slots=True)
@@ -404,7 +409,8 @@ MAX_TRACKED_PHASES = 4_096
 Ended phases count toward the limit, because they stay monitored for late responses.
 """
 
-ATTESTATION_VERB, REFUSAL_VERB = VERB_OF[Attestation], VERB_OF[Refusal]
+ATTESTATION_VERB = VERB_OF[Attestation]
+REFUSAL_VERB = VERB_OF[Refusal]
 
 
 @dataclass(slots=True)
@@ -519,7 +525,8 @@ class FailoverTracker:
         only refused, as these do until the phase's start has its confirmations.
         """
         key = _subject_key(slot)
-        tracked, was_refused = self._phases.pop(key, None), self._refused.pop(key, False)
+        tracked = self._phases.pop(key, None)
+        was_refused = self._refused.pop(key, False)
         if tracked is not None and tracked.signed_at is not None:
             return now - tracked.signed_at
         return 0.0 if was_refused else now - seen_at

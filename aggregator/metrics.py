@@ -38,7 +38,9 @@ def define_metric(name: str, kind: MetricType, meaning: str, *labels: str) -> Me
     return Metric(f"hourglass_aggregator_{name}", kind, meaning, labels)
 
 
-COUNTER, GAUGE, HISTOGRAM = MetricType.COUNTER, MetricType.GAUGE, MetricType.HISTOGRAM
+COUNTER = MetricType.COUNTER
+GAUGE = MetricType.GAUGE
+HISTOGRAM = MetricType.HISTOGRAM
 MESSAGES = define_metric("messages_total", COUNTER, "Responses received from agents, by kind.", "kind")
 OPERATOR_MESSAGES = define_metric(
     "operator_messages_total", COUNTER, "Messages received from each operator.", "operator"
@@ -210,7 +212,8 @@ CALLS: Mapping[type[Call], str] = {
 }
 TIMED_STEPS = tuple(step for step in Step if step is not Step.OPENED)
 MINED = "mined"
-DECIDED, UNDECIDED = "decided", "undecided"
+DECIDED = "decided"
+UNDECIDED = "undecided"
 
 
 class AggregatorMetrics:

@@ -142,8 +142,10 @@ async def run(
         node = _build_node(
             config, chain, bus, sender, costs, tracer, contracts, extensions, stopping or asyncio.Event()
         )
-        report, approvals = node.report, Approvals(node.source)
-        dependencies, balance = NodeDependencies(chain, bus), AccountBalance(chain, sender)
+        report = node.report
+        approvals = Approvals(node.source)
+        dependencies = NodeDependencies(chain, bus)
+        balance = AccountBalance(chain, sender)
         funds_check = ReadinessCheck(
             "account",
             partial(balance.check_funds, costs),
@@ -201,11 +203,10 @@ def _build_node(
     conflict_proven: Signal[[Equivocation]] = Signal()
     missed_events: Signal[[]] = Signal()
 
-    account, metrics = sender.account, AggregatorMetrics()
-    turns, accusations = (
-        LeaderRotation(account.address, config.pace.to_timing_config(bool(config.chain.send_rpc_url))),
-        EvidenceStore(config.evidence),
-    )
+    account = sender.account
+    metrics = AggregatorMetrics()
+    turns = LeaderRotation(account.address, config.pace.to_timing_config(bool(config.chain.send_rpc_url)))
+    accusations = EvidenceStore(config.evidence)
     source = PhaseSource(chain, turns, initiators=contracts.initiators)
     send = metrics.instrument_send(sender.send)
     cover = None if contracts.covers is None else GasCover(contracts.covers, sender, send)
@@ -377,7 +378,8 @@ class AggregatorNode(NodeParts):
             if ready is not None:
                 ready(self)
             await self.stopping.wait()
-            tasks, self.main_tasks = self.main_tasks, ()
+            tasks = self.main_tasks
+            self.main_tasks = ()
             for task in tasks:
                 task.cancel()
         for work in self.sessions:

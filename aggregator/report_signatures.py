@@ -171,7 +171,9 @@ class ReportSignatures:
 
     async def _collect_signatures(self, collection: _SignatureCollection) -> CertifiedReport:
         """Repeat the request with exponential backoff until a quorum's signatures form a valid certificate."""
-        clock, backoff_factor, next_request_at = asyncio.get_running_loop().time, 1, 0.0
+        clock = asyncio.get_running_loop().time
+        backoff_factor = 1
+        next_request_at = 0.0
         while True:
             if clock() >= next_request_at:
                 await self._publish_request(collection)

@@ -116,7 +116,8 @@ class AttemptSpans:
             None if parent is None else self._new_child_span(f"hear {type(response).__name__}", response.slot)
         )
         if span is not None:
-            span.parent, span.ended = parent, span.started_at
+            span.parent = parent
+            span.ended = span.started_at
             span.attributes = {**span.attributes, "hourglass.operator": str(response.operator)}
             span.reason = reason_by_code(response.reason_code) if isinstance(response, Refusal) else None
             self.tracer.export(span)

@@ -91,7 +91,8 @@ class RevertedError(ChainError):
 
     def __init__(self, reason: Reason, error_name: str, detail: str = "", data: bytes = b"") -> None:
         super().__init__(reason, detail or error_name)
-        self.error_name, self.data = error_name, data
+        self.error_name = error_name
+        self.data = data
         self.is_foretold = False
         self.was_mined = False
 

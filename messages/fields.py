@@ -38,7 +38,8 @@ MSGPACK_UINT = 2**64 - 1
 """The largest integer that msgpack can encode. Real chain IDs are far smaller."""
 ECDSA_SIGNATURE_BYTES = 65
 BLS_SIGNATURE_BYTES = 64
-TASK_SLOT_FIELDS, REPORT_SLOT_FIELDS = 3, 4
+TASK_SLOT_FIELDS = 3
+REPORT_SLOT_FIELDS = 4
 DECODE_CACHE_SIZE = 4_096
 """The number of entries in each cache of decoded slots, operator sets and addresses.
 

@@ -82,7 +82,8 @@ def encode_release_states(states: Mapping[Address, Mapping[bytes, ReleaseState]]
     unused = MAX_METADATA_BYTES
     for creator, by_digest in sorted(states.items(), key=lambda item: _full_size(item[1])):
         key = _key(creator)
-        room, entries = unused // (len(states) - len(metadata)) - len(key), []
+        room = unused // (len(states) - len(metadata)) - len(key)
+        entries = []
         for digest, state in by_digest.items():
             entry = _entry(digest, state, _printable(state.detail))
             if len(entry) + 2 > room // 2:
@@ -116,7 +117,8 @@ def encode_operator_sets(allowed: Mapping[Address, Sequence[str] | None]) -> dic
     for creator, names in allowed.items():
         if names is None:
             continue
-        key, value = SETS_KEY_PREFIX + creator.hex(), ",".join(names) or "none"
+        key = SETS_KEY_PREFIX + creator.hex()
+        value = ",".join(names) or "none"
         if len(key) + len(value) <= unused:
             metadata[key] = value
             unused -= len(key) + len(value)

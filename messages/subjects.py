@@ -92,7 +92,8 @@ class Subject(NamedTuple):
                 operator_address: Address | None = Address(bytes.fromhex(operator))
             elif verb == TASK_VERB:
                 set_, execution = tokens
-                phase, operator_address = "0", None
+                phase = "0"
+                operator_address = None
             elif verb in REQUEST_VERBS:
                 set_, execution, phase = tokens
                 operator_address = None
@@ -119,7 +120,8 @@ class Subject(NamedTuple):
 
 def subject_of(message: Message) -> Subject:
     """Return the only subject on which this message may be published."""
-    slot, verb = message.slot, VERB_OF[type(message)]
+    slot = message.slot
+    verb = VERB_OF[type(message)]
     if slot.kind is ContractKind.TASK and isinstance(message, PhaseRequest):
         verb = TASK_VERB
     operator = message.operator if isinstance(message, RESPONSE_TYPES) else None

@@ -158,7 +158,8 @@ class ShortProposal:
         positions = (table.index_of(observation.operator) for observation in proposal.observations)
         indices = [index for index in positions if index is not None]
         context = proposal.slot, proposal.operator_set, proposal.inputs_hash
-        bitmap, value = encode_bitmap(indices, len(table.operators)), proposal.observations[0].value
+        bitmap = encode_bitmap(indices, len(table.operators))
+        value = proposal.observations[0].value
         return cls(*context, bitmap, value, proposal.aggregator, proposal.signature)
 
     def expand(self, table: "AnyTable") -> Proposal:

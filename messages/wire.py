@@ -253,7 +253,9 @@ def encode(message: Message) -> bytes:
 def decode(data: bytes) -> Message:
     """Decode a message. Raises DecodeError(OVERSIZED | MALFORMED | UNSUPPORTED_VERSION | UNKNOWN_MESSAGE)."""
     envelope = _unpack(data)
-    version, kind, body = envelope.get("v"), envelope.get("t"), envelope.get("b")
+    version = envelope.get("v")
+    kind = envelope.get("t")
+    body = envelope.get("b")
     if type(version) is not int or version < 1:
         raise malformed_error("The envelope has no version.")
     if version > VERSION:

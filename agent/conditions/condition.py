@@ -138,11 +138,14 @@ class ViewCalls:
         The search goes backward in doubling steps, so that a recent change needs only recent state. If the endpoint has
         pruned the change, the result is the oldest block that it still has.
         """
-        other, same, step = earliest - 1, int(self.block.number), 1
+        other = earliest - 1
+        same = int(self.block.number)
+        step = 1
         while same - other > 1:
             number = max(same - step, (other + same) // 2)
             if await self._has_same_outcome(call, BlockNumber(number)):
-                same, step = number, 2 * step
+                same = number
+                step = 2 * step
             else:
                 other = number
         return same
@@ -207,7 +210,8 @@ async def evaluate_condition(
     code: Invocation, chain: Chain, handlers: Handlers, identity: Identity, searched: SearchCache
 ) -> ConditionMet | Rejection:
     """Evaluate the trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
-    view, phase = code.snapshot.view, code.snapshot.phase
+    view = code.snapshot.view
+    phase = code.snapshot.phase
     start = attempt_start_read_point(chain, view, identity.confirmations)
     from_start = replace(code, read_point=start)
     try:
@@ -224,7 +228,8 @@ async def evaluate_condition(
     # Search only confirmed blocks: a signature cannot be revoked if a reorg removes the event.
     confirmed = BlockNumber(view.block - identity.confirmations)
     events = EventSearch(from_start, chain, handlers, identity.deliveries, searched)
-    logs, value = await events.find(condition, confirmed), _get_watched_value(code.request, watched)
+    logs = await events.find(condition, confirmed)
+    value = _get_watched_value(code.request, watched)
     facts = _build_condition_facts(code.request, code.snapshot)
     check = partial(_is_contract_approval_valid, chain, confirmed)
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
@@ -334,7 +339,8 @@ async def reconstruct_condition_met(
     Replays use this function because they cannot run the workflow's `watch` function again. Raises HandlerError or
     ChainError.
     """
-    view, phase = code.snapshot.view, code.snapshot.phase
+    view = code.snapshot.view
+    phase = code.snapshot.phase
     from_start = replace(code, read_point=attempt_start_read_point(chain, view, 0))
     condition = _decode_untimed_condition(phase)
     if is_dynamic(condition):
@@ -379,7 +385,8 @@ async def _select_event(
     if first is not None and not replace(inputs, logs=others).is_satisfied():
         return ConditionMet(to_seen_event(first))
     # `last` is the latest block that is known to precede every awaited event.
-    last, facts = confirmed if first is None else BlockNumber(first.block - 1), inputs.facts
+    last = confirmed if first is None else BlockNumber(first.block - 1)
+    facts = inputs.facts
     if first is not None and last < (
         0 if sees_earlier_events(snapshot.phase) else snapshot.view.started_block
     ):

@@ -233,7 +233,8 @@ class EventSearch:
 
     async def omits_earlier_events(self) -> bool:
         """Return True if the search should begin at the starting event, but that event is too old."""
-        snapshot, event = self.code.snapshot, self.code.snapshot.event_position
+        snapshot = self.code.snapshot
+        event = self.code.snapshot.event_position
         if event is None or not sees_earlier_events(snapshot.phase):
             return False
         if snapshot.view.started_at - event.time <= MAX_LOOK_BACK_S:
@@ -255,7 +256,8 @@ class EventSearch:
     ) -> BlockNumber | None:
         """Return the block in which the result was delivered to the consumer, or None if it has not been delivered."""
         code = self.code
-        slot, view = code.request.slot, code.snapshot.view
+        slot = code.request.slot
+        view = code.snapshot.view
         result = dict(code.request.dependency_results).get(awaited.phase_index)
         if result == b"" and returns_calls(code.snapshot.phases[awaited.phase_index]):
             # No call was needed. A forwarder may reject the empty result for good, and nothing reports that.
@@ -278,7 +280,8 @@ class EventSearch:
         execution_id = slot.execution_id
         if kept is not None and kept.has_calls:
             # A retry's empty result says nothing about the calls, or about when they were delivered.
-            (execution_id, producer_index), since = kept.key, kept.execution.phases[kept.index].started_block
+            (execution_id, producer_index) = kept.key
+            since = kept.execution.phases[kept.index].started_block
         topics = awaited.event.topics[0], execution_id, producer_index.to_bytes(WORD_BYTES, "big")
         log = await self._find_first_matching_log((slot, since, self.deliveries, topics, None), last)
         return None if log is None else log.block

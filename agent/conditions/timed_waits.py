@@ -92,7 +92,8 @@ class TimedWaits:
 
     async def _evaluate_wait(self, code: Invocation, wait: StoredWait) -> ConditionMet | Rejection:
         view = code.snapshot.view
-        started, confirmed = _start_of(view), ReadBlock(view.block, view.as_of)
+        started = _start_of(view)
+        confirmed = ReadBlock(view.block, view.as_of)
         if self.identity.confirmations:
             number = BlockNumber(max(view.started_block, view.block - self.identity.confirmations))
             confirmed = await fetch_block(number, self.chain)
@@ -144,7 +145,9 @@ class TimedWaits:
 
         The misses of such a wait would pass for an outage, and no further execution would come any closer.
         """
-        view, phase, start = code.snapshot.view, code.snapshot.phase, stated.start
+        view = code.snapshot.view
+        phase = code.snapshot.phase
+        start = stated.start
         last_time = view.deadline + (phase.options.effective_max_attempts - view.attempt) * phase.timeout_s
         blocks_per_s = (confirmed.block - start.block) / (confirmed.time - start.time)
         last_block = start.block + (last_time - start.time) * blocks_per_s
@@ -168,7 +171,8 @@ class TimedWaits:
         self, wait: StoredWait, stated: Window, first: Invocation, condition: Condition, confirmed: ReadBlock
     ) -> tuple[Window, FoundEvents | None]:
         """Keep the window open for the parts that may not lapse yet. Also return the logs, if they were needed."""
-        results, timeout_s = first.request.dependency_results, stated.end - stated.start.time
+        results = first.request.dependency_results
+        timeout_s = stated.end - stated.start.time
         lifetimes = find_wait_lifetimes(results, wait.precedes_effect)
         if not stated.has_passed or max(list_least_waits(condition, lifetimes), default=0) <= timeout_s:
             return stated, None
@@ -213,8 +217,10 @@ class TimedWaits:
 
     async def _recall_wait(self, code: Invocation, ended: EndedWait) -> ConditionMet | Rejection:
         """Find the event and the block that ended a wait. Its certified result stands, even if neither is found."""
-        snapshot, request = code.snapshot, code.request
-        started, definition = _start_of(snapshot.view), snapshot.phases[ended.phase_index]
+        snapshot = code.snapshot
+        request = code.request
+        started = _start_of(snapshot.view)
+        definition = snapshot.phases[ended.phase_index]
         kept = None if snapshot.plan is None else snapshot.plan.kept_at(ended.phase_index)
         is_prompt = snapshot.view.attempt == 1 and kept is None
         if (wait := wait_of(definition)) is None or not (is_prompt or ended.may_have_event):
@@ -244,7 +250,8 @@ class TimedWaits:
         logs = await self._search(first).find(condition, window.last.block)
         history = WaitHistory(condition, results, logs, seen_at=None, opened_in=window.start.block)
         search = WindowSearch(self.chain, window, history)
-        oldest_time, oldest_block = ChainTime(started.time - ended.max_age_s), started.block - RECENT_BLOCKS
+        oldest_time = ChainTime(started.time - ended.max_age_s)
+        oldest_block = started.block - RECENT_BLOCKS
         oldest = await first_block_at_or_after(oldest_time, window.start, window.last, self.chain)
         if oldest is None or window.last.block < oldest_block or not is_prompt:
             moment = await search.find_first_moment(readable_from=window.last.block + 1)
@@ -254,7 +261,8 @@ class TimedWaits:
             moment = await search.find_first_moment(since, {since, *await search.find_call_changes(since)})
             if moment is not None and moment.block >= since and search.history.logs:
                 await search.make_calls(moment.block)  # They can rule out an event's `all_of`.
-        held, event = window.clamp(moment), earliest_log(search.history.find_awaited_logs(moment))
+        held = window.clamp(moment)
+        event = earliest_log(search.history.find_awaited_logs(moment))
         if event is not None and held is not None:
             before = await fetch_block(BlockNumber(max(0, event.block - 1)), self.chain)
             event = None if event.block > held.block or search.history.outcome_at(before) else event
@@ -274,7 +282,8 @@ class TimedWaits:
         """Return the wait's condition, with the part that the workflow's code computes."""
         condition = wait.condition
         if is_dynamic(condition):
-            load, point = partial(self.handlers.compute_condition, first), first.read_point
+            load = partial(self.handlers.compute_condition, first)
+            point = first.read_point
             state_at = (point and point.state_at) or _start_of(first.snapshot.view)
             computed = await self.searched.load_condition(first.request.slot, state_at.block, load)
             condition = with_computed(condition, computed)

@@ -76,13 +76,15 @@ class WindowSearch:
 
     async def _find_origin(self) -> ReadBlock:
         """Return the first moment to judge. An outage can delay the window past a limit that an answer has met."""
-        first, start = self.history.first_answer_block, self.window.start
+        first = self.history.first_answer_block
+        start = self.window.start
         if first is None or first >= start.block or not has_negated_wait(self.history.condition):
             return start
         return await fetch_block(BlockNumber(first), self.chain)
 
     async def _list_moments(self, readable_from: int, others: Iterable[int]) -> list[ReadBlock]:
-        origin, last = await self._find_origin(), self.window.last
+        origin = await self._find_origin()
+        last = self.window.last
         reached = [
             await first_block_at_or_after(ChainTime(time), origin, last, self.chain)
             for time in self.history.changing_times

@@ -19,7 +19,8 @@ class ResponseCache:
     """Keeps successful responses to GET requests that have `Cache-Control: max-age`. Evicts the least recently used."""
 
     def __init__(self, max_bytes: int) -> None:
-        self._max_bytes, self._bytes = max_bytes, 0
+        self._max_bytes = max_bytes
+        self._bytes = 0
         self._entries: OrderedDict[bytes, tuple[float, Response]] = OrderedDict()
 
     def get(self, request: Request, now: float) -> Response | None:

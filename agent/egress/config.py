@@ -61,7 +61,8 @@ def check_proxy(url: str | None) -> str | None:
             "write the proxy as http://HOST:PORT or https://HOST:PORT, optionally with a percent-encoded "
             "USER:PASSWORD@ before the host"
         )
-    user, password = unquote(match["user"] or ""), unquote(match["password"] or "")
+    user = unquote(match["user"] or "")
+    password = unquote(match["password"] or "")
     if ":" in user or not (user + password).isascii():
         raise ValueError("use only ASCII in the proxy's user and password, and no colon in the user")
     return url

@@ -50,7 +50,8 @@ class NetworkSender:
     """A `Sender` with one connection pool. Isolated requests bypass the pool."""
 
     def __init__(self, guard: AddressGuard, max_connections: int) -> None:
-        self._guard, self._max_connections = guard, max_connections
+        self._guard = guard
+        self._max_connections = max_connections
         self._sessions: dict[bool, aiohttp.ClientSession] = {}
 
     async def send(self, request: Request, max_bytes: int) -> Response:
@@ -113,7 +114,8 @@ class MockHostSender:
     """
 
     def __init__(self, mocks: Mapping[str, str], others: Sender, max_connections: int) -> None:
-        self._mocks, self._others = {host: URL(url) for host, url in mocks.items()}, others
+        self._mocks = {host: URL(url) for host, url in mocks.items()}
+        self._others = others
         # A separate guard, so that a mock does not open the loopback address to handlers.
         self._local = NetworkSender(AddressGuard((MOCK_ADDRESS,), allow_plain_http=True), max_connections)
 
@@ -194,11 +196,13 @@ class Gateway:
         histories: dict[str, SecretHistory] | None = None,
         on_new_value: OnNewValue = lambda *_: None,
     ) -> None:
-        self.config, self.known = config, known
+        self.config = config
+        self.known = known
         self._histories = {} if histories is None else histories
         self.secrets = bind_secrets(config.secrets, known, self._histories, on_new_value)
         for secret in secrets:
-            self.secrets[secret.name], self._histories[secret.name] = secret, secret.history
+            self.secrets[secret.name] = secret
+            self._histories[secret.name] = secret.history
         tls = None if config.ca_file is None else bounded_tls_context(config.ca_file)
         self._guard = AddressGuard(
             config.private_hosts,
@@ -268,7 +272,8 @@ class Gateway:
 
     def _build_request(self, message: object, permissions: Permissions) -> Request:
         request = parse_request(message, self._guard, self.config.max_request_bytes)
-        host, port = request.host, request.url.port
+        host = request.host
+        port = request.url.port
         if not covers(permissions.hosts, host, port):
             raise RefusedError(
                 Reason.HOST_NOT_DECLARED, f"{host} (port {port}) is not in the workflow's `hosts`."
@@ -283,7 +288,8 @@ class Gateway:
         """Return the secrets that this host may have received, now or earlier, and could therefore repeat in a
         response.
         """
-        host, port = request.host, request.url.port
+        host = request.host
+        port = request.url.port
         bound = [secret for secret in self.secrets.values() if secret.is_bound_to(host, port)]
         refresh_secrets(bound)
         return [

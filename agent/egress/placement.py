@@ -52,7 +52,8 @@ def _in_header(name: str, value: str, is_unique: bool, lookup: Lookup) -> str:
     secret = lookup(match[1])
     if name.lower() not in map(str.lower, secret.binding.headers):
         raise _misplaced(secret, f"in the header {name[:64]!a}")
-    before, after = match.string[: match.start()], match.string[match.end() :]
+    before = match.string[: match.start()]
+    after = match.string[match.end() :]
     if is_unique and credentials is None and SCHEME.fullmatch(before) and not after:
         text = _wire_text(secret, WireForm.HEADER)
         # A server decodes whatever follows `Basic`, and may repeat it in a form that the scrubber does not know.
@@ -85,7 +86,9 @@ def _in_path(path: str, lookup: Lookup) -> str:
     match = PLACEHOLDER.search(path)
     if match is None:
         return path
-    secret, before, after = lookup(match[1]), path[: match.start()], path[match.end() :]
+    secret = lookup(match[1])
+    before = path[: match.start()]
+    after = path[match.end() :]
     if before != secret.binding.path_prefix or after[:1] not in ("", "/") or PLACEHOLDER.search(after):
         raise _misplaced(secret, "at this place in the path")
     return before + _wire_text(secret, WireForm.PATH) + after
@@ -96,7 +99,8 @@ def _in_query(query: str, lookup: Lookup) -> str:
     names = [unquote(parameter.partition("=")[0]) for parameter in parameters]
     for index, parameter in enumerate(parameters):
         if (match := PLACEHOLDER.search(parameter)) is not None:
-            secret, (name, _, value) = lookup(match[1]), parameter.partition("=")
+            secret = lookup(match[1])
+            (name, _, value) = parameter.partition("=")
             if name not in secret.binding.query or value != match[0] or names.count(name) > 1:
                 raise _misplaced(secret, f"at this place in the query parameter {name[:64]!a}")
             parameters[index] = f"{name}={_wire_text(secret, WireForm.QUERY)}"

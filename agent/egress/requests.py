@@ -117,7 +117,8 @@ def parse_request(message: object, guard: AddressGuard, max_body_bytes: int) -> 
 
 
 def _parse_headers(pairs: list[object], url: URL) -> Headers:
-    headers, size = [], 0
+    headers = []
+    size = 0
     for count, pair in enumerate(pairs, start=1):
         match pair:
             case [str(name), str(value)]:

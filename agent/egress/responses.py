@@ -45,7 +45,8 @@ NO_CODING = re.compile(
 """What servers write into Content-Encoding for an uncompressed body. Each character set extends ASCII, so a secret
 can be found in it.
 """
-GZIP_OR_ZLIB, RAW_DEFLATE = zlib.MAX_WBITS | 32, -zlib.MAX_WBITS
+GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
+RAW_DEFLATE = -zlib.MAX_WBITS
 PARTIAL_CONTENT = 206
 SUCCESS = range(200, 300)
 KEPT_ON_FAILURE = frozenset({"location", "retry-after"})
@@ -70,7 +71,8 @@ def prepare_response(response: Response, secrets: Sequence[SecretHistory], max_b
                 "The host receives a secret, and its response is partial or an archive, which cannot be scrubbed.",
             )
         # A session cookie is as good as the secret that obtained it.
-        unscrubbed, headers = [(name, value) for name, value in headers if name.lower() != "set-cookie"], []
+        unscrubbed = [(name, value) for name, value in headers if name.lower() != "set-cookie"]
+        headers = []
         for name, value in unscrubbed:
             if (yield from scrub(name, secrets)) == name:
                 headers.append((name, (yield from scrub(value, secrets))))

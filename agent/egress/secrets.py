@@ -63,9 +63,12 @@ class BoundSecret:
         history: SecretHistory | None = None,
         on_new_value: OnNewValue = lambda *_: None,
     ) -> None:
-        self.name, self.binding = name, binding
+        self.name = name
+        self.binding = binding
         self.history = history or SecretHistory(name)
-        self._read, self._known, self._on_new_value = read, known, on_new_value
+        self._read = read
+        self._known = known
+        self._on_new_value = on_new_value
         self._registered: set[str] = set()
 
     @property
@@ -154,7 +157,8 @@ def scrub(text: str, secrets: Sequence[SecretHistory]) -> Steps[str]:
             if len(matches) > MAX_MATCHES:
                 raise RefusedError(Reason.HTTP_LIMIT_EXCEEDED, "The response repeats a secret too often.")
             yield
-    parts, position = [], 0
+    parts = []
+    position = 0
     for start, end, name in sorted(matches, key=lambda span: (span[0], -span[1])):
         if start >= position:
             parts += [text[position:start], placeholder_for(name)]

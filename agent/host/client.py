@@ -66,7 +66,8 @@ class RequestLog:
     """Logs the first requests of each window at once, and the totals of the others when the window ends."""
 
     def __init__(self, author: str) -> None:
-        self._author, self._lines = author, 0
+        self._author = author
+        self._lines = 0
         self._declared: dict[str, _Totals] = {}
         self._undeclared: dict[str, _Totals] = {}
         self._window_end: asyncio.TimerHandle | None = None
@@ -115,13 +116,17 @@ class RequestLog:
             )
         if self._window_end is not None:
             self._window_end.cancel()
-        self._lines, self._declared, self._undeclared, self._window_end = 0, {}, {}, None
+        self._lines = 0
+        self._declared = {}
+        self._undeclared = {}
+        self._window_end = None
 
     def _totals_for(self, host: str, is_declared: bool) -> _Totals:
         by_host = self._declared if is_declared else self._undeclared
         limit = MAX_DECLARED_HOSTS if is_declared else MAX_UNDECLARED_HOSTS
         if host not in by_host and len(by_host) >= limit:
-            by_host, host = self._undeclared, OTHER
+            by_host = self._undeclared
+            host = OTHER
         return by_host.setdefault(host, _Totals())
 
 
@@ -186,7 +191,8 @@ class Host:
         egress = settings.egress
         if egress.ca_file is not None:
             build_client_tls_context(egress.ca_file, None, None)
-        self._settings, self.known = settings, known
+        self._settings = settings
+        self.known = known
         self._histories = histories or SharedHistories()
         self._account = account or Quota(event_loop=CpuBudget(egress.cpu_share))
         self.supervisor = Supervisor(name, self._describe, host_limits(egress), self._account, self._remember)

@@ -143,7 +143,8 @@ class Service:
     """One author's connections, each opened on first use. The agent calls the public methods."""
 
     def __init__(self, start: HostStart, send: Callable[..., None]) -> None:
-        self._settings, self._send = start.settings, send
+        self._settings = start.settings
+        self._send = send
         self._histories: dict[str, SecretHistory] = {}
         self._merge(start.histories)
         self._endpoints = AsyncExitStack()
@@ -233,7 +234,9 @@ def _unusable_ca_file() -> RefusedError:
 
 
 async def _serve(calls_fd: int, replies_fd: int) -> NoReturn:
-    loop, reader, unpacker = asyncio.get_running_loop(), asyncio.StreamReader(), create_unpacker()
+    loop = asyncio.get_running_loop()
+    reader = asyncio.StreamReader()
+    unpacker = create_unpacker()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(calls_fd, "rb", 0))
     replies, _ = await loop.connect_write_pipe(asyncio.Protocol, os.fdopen(replies_fd, "wb", 0))
     running: dict[int, asyncio.Task[None]] = {}

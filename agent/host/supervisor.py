@@ -65,12 +65,17 @@ class Supervisor:
         account: Quota,
         on_secret: Callable[[str, str], None],
     ) -> None:
-        self._name, self._describe, self._account, self._on_secret = name, describe, account, on_secret
+        self._name = name
+        self._describe = describe
+        self._account = account
+        self._on_secret = on_secret
         self.quota = Quota(limits)
         self._starts = TokenBucket(STARTS_PER_S, START_BURST)
         self._started: asyncio.Future[HostProcess | RefusedError] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        self._users, self._last_used, self._is_closed = 0, 0.0, False
+        self._users = 0
+        self._last_used = 0.0
+        self._is_closed = False
 
     def start(self) -> asyncio.Future[HostProcess | RefusedError]:
         """Start a host in the background, unless one is running or starting. Return the future of that start."""
@@ -142,7 +147,8 @@ class Supervisor:
                 )
         except RefusedError as error:
             log.warning("a host process did not start", author=self._name, detail=error.detail)
-            HOST_STARTS.failure, HOST_STARTS.settings = error, start.settings
+            HOST_STARTS.failure = error
+            HOST_STARTS.settings = start.settings
             started.set_result(error)
 
 

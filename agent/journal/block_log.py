@@ -57,7 +57,8 @@ class BlockLog:
     """Records each block once. Without a usable file, the block goes to the node's log, and ticks continue."""
 
     def __init__(self, path: Path | None = None) -> None:
-        self._path, self._lock = path, asyncio.Lock()
+        self._path = path
+        self._lock = asyncio.Lock()
         self._recent = BoundedCache[LoggedBlock, None](MAX_RECENT)
         self._writes = CoalescedReads[LoggedBlock, None]()
 

@@ -69,7 +69,8 @@ async def run_heartbeat(
     time, so a copy of the journal cannot appear fresher than it is.
     """
     logged_reason: Reason | None = None
-    block_time, read_at = 0, float("-inf")
+    block_time = 0
+    read_at = float("-inf")
     while True:
         await asyncio.sleep(HEARTBEAT_INTERVAL_S)
         try:

@@ -37,7 +37,8 @@ class LocalTime(NamedTuple):
 
 def read_uptime() -> tuple[str, int]:
     """Return the boot's ID and the seconds since that boot, including suspensions. The ID is empty if unknown."""
-    boot_id, uptime_s = "", time.monotonic()
+    boot_id = ""
+    uptime_s = time.monotonic()
     if sys.platform == "linux":
         uptime_s = time.clock_gettime(time.CLOCK_BOOTTIME)
         with suppress(OSError):  # systemd's `ProcSubset=pid` hides the file

@@ -24,7 +24,8 @@ class SlotFilter:
 
     def add(self, slots: Iterable[tuple[bytes, int, int]]) -> None:
         """Add slots, given as (execution ID, phase index, tick), before their entries are written. Not thread-safe."""
-        bits, highest = self._bits, self._highest_ticks
+        bits = self._bits
+        highest = self._highest_ticks
         for execution_id, phase_index, tick in slots:
             bit = hash((execution_id, phase_index)) % FILTER_BITS
             bits[bit >> 3] |= 1 << (bit & 7)

@@ -491,7 +491,8 @@ class Journal:
         later = ChainTime(max(self._last_heartbeat or 0, alive))
         higher = ChainTime(max(self._watermark, watermark))
         self._write(*changes, ("UPDATE times SET alive = ?, watermark = ?", [(later, higher)]))
-        self._last_heartbeat, self._watermark = later, higher
+        self._last_heartbeat = later
+        self._watermark = higher
 
     @contextmanager
     def transaction(self) -> Iterator[None]:

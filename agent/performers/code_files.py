@@ -87,7 +87,8 @@ class CodeFiles:
         editor may still be writing the files.
         """
         now = await asyncio.to_thread(hash_files, performer.files_tried)
-        before, self._previous_hashes[index] = self._previous_hashes.get(index), now
+        before = self._previous_hashes.get(index)
+        self._previous_hashes[index] = now
         files = changed_files(performer.files_tried, now)
         if not files or now != before:
             return

@@ -100,7 +100,8 @@ class ContainerLauncher:
             await _remove_container(container)
 
     def _container_settings(self) -> dict[str, Any]:
-        config, port = self.config, f"{self.config.port}/tcp"
+        config = self.config
+        port = f"{self.config.port}/tcp"
         host: dict[str, Any] = {
             "RestartPolicy": {"Name": "no"},
             "Memory": config.memory_mib * MEBIBYTE,

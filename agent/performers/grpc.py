@@ -44,7 +44,8 @@ MAX_MESSAGE_BYTES = 3 * 1024 * 1024 // 2
 """Maximum message size in each direction: 1.5 MiB, the same limit as in upstream Hourglass."""
 HEALTH_TIMEOUT_S = 2.0
 """Timeout of a health check, the same as in upstream Hourglass."""
-INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 2.0
+INITIAL_BACKOFF_S = 0.1
+MAX_BACKOFF_S = 2.0
 MAX_RETRIES = 5
 """Maximum retries of an idempotent request. A task that keeps crashing its performer is unlikely to succeed."""
 STILL_STARTING = "The performer is still starting."
@@ -115,11 +116,13 @@ class GrpcPerformer(BuiltinReducers):
     async def connect(self, address: str) -> None:
         """Switch to the given address. Calls in flight on the previous connection fail."""
         await self.disconnect()
-        self._channel, self._address = _open_channel(address, self.config.ca_file), address
+        self._channel = _open_channel(address, self.config.ca_file)
+        self._address = address
 
     async def disconnect(self) -> None:
         """Close the connection. Calls in flight fail, and new calls wait for the next `connect`."""
-        channel, self._channel = self._channel, None
+        channel = self._channel
+        self._channel = None
         self.has_served = False
         self._reset_health()
         if channel is not None:
@@ -215,7 +218,8 @@ class GrpcPerformer(BuiltinReducers):
     # ── gRPC calls ────────────────────────────────────────────────────────────────────────────────────
 
     async def _execute_task(self, request: TaskRequest, deadline: float) -> TaskResponse:
-        loop, retries = asyncio.get_running_loop(), 0
+        loop = asyncio.get_running_loop()
+        retries = 0
         while True:
             channel = await self._wait_until_serving(deadline)
             remaining_s = deadline - loop.time()
@@ -270,7 +274,8 @@ class GrpcPerformer(BuiltinReducers):
         return connected and self._synced and age_s < self.config.health_interval_s
 
     def _reset_health(self) -> None:
-        self._synced, self._served_at = False, float("-inf")
+        self._synced = False
+        self._served_at = float("-inf")
 
     async def _check_health(self, channel: grpc.aio.Channel) -> str | None:
         try:
@@ -386,7 +391,8 @@ def to_handler_error(error: grpc.aio.AioRpcError) -> HandlerError:
 
     Callers must not chain the gRPC error as the cause, because its text may contain the request.
     """
-    code, message = error.code(), error.details() or ""
+    code = error.code()
+    message = error.details() or ""
     detail = f"{code.name}, {sanitize(message)}"
     for key, value in error.trailing_metadata() or ():
         reason = reason_by_code(str(value)) if key == REASON_KEY else None

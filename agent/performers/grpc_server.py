@@ -117,7 +117,8 @@ def parse_task_request(request: TaskRequest) -> PerformerCall:
 
     A TaskMailbox task request carries no operator or deadline, so the zero address and 0 are used.
     """
-    raw_task_id, payload = bytes(request.task_id), bytes(request.payload)
+    raw_task_id = bytes(request.task_id)
+    payload = bytes(request.payload)
     try:
         digest = bytes.fromhex(raw_task_id.decode("ascii").removeprefix("0x"))
     except ValueError as error:

@@ -17,7 +17,8 @@ from hourglass.workflow.phase_payload import (
 )
 from hourglass.workflow.phases import PhaseType
 
-MARKER, VERSION = "hourglass_phase", 1
+MARKER = "hourglass_phase"
+VERSION = 1
 PREFIX = f'{{"{MARKER}":'.encode()
 PHASE_KEYS = (MARKER, "definition_hash", "execution_id", "phase_index", "phase_name", "phase_type")
 """The keys that identify a phase. Ordinary tasks may use the others, such as `payload`."""

@@ -83,8 +83,10 @@ class MessageDecoder:
         except (ValueError, TypeError, msgpack.UnpackException) as error:
             raise ProtocolError("invalid or oversized msgpack") from error
         del self._buffer[:size]
-        self.last_bytes, self.last_items = size, self._items
-        self._start, self._items = self._start + size, 0
+        self.last_bytes = size
+        self.last_items = self._items
+        self._start = self._start + size
+        self._items = 0
         if type(message) is not dict:
             raise ProtocolError(f"a message that is not a map of at most {MAX_MESSAGE_BYTES} bytes")
         if self.last_items > MAX_DEPTH:
@@ -143,7 +145,8 @@ def _check_declared_items(data: bytearray) -> None:
     """
     reader = msgpack.Unpacker(max_buffer_size=MAX_MESSAGE_BYTES)
     reader.feed(data)
-    items, unread = 0, 1
+    items = 0
+    unread = 1
     while unread:
         unread -= 1
         header = data[reader.tell()]

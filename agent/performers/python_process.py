@@ -210,7 +210,9 @@ class PythonProcess:
         """Kill the worker for exceeding a limit or breaking the protocol."""
         if not self.has_violated:
             log.warning("a handler process is killed", detail=detail)
-            self.has_violated, self.kill_reason, self.alive = True, detail, False
+            self.has_violated = True
+            self.kill_reason = detail
+            self.alive = False
             if self.quota is not None:
                 self.quota.starts.spend(STARTS_PER_VIOLATION)
             self.kill()
@@ -308,7 +310,8 @@ async def start_process(
             lifeline.callback(os.close, lifeline_write_fd)
             passed.append(lifeline_read_fd)
         if confinement is None:
-            command, variables = [sys.executable, *script], child_environment(environment)
+            command = [sys.executable, *script]
+            variables = child_environment(environment)
         elif confinement.is_waived:
             command = confinement.command(script, worker_write_fd, passed)
             variables = confined_environment(environment)

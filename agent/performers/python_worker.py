@@ -213,7 +213,8 @@ class CodeError(HandlerError):
 
 def _code_error(reason: Reason, error: BaseException, code: Any) -> CodeError:
     """Describe an exception for a refusal, with the innermost line of the author's code."""
-    frames, leaf = own_frames(error, code, LIBRARIES), first_leaf(error)
+    frames = own_frames(error, code, LIBRARIES)
+    leaf = first_leaf(error)
     location = f" ({frames[-1].file}, line {frames[-1].line})" if frames else ""
     text = (exception_text(leaf) + missing_env_variable_hint(leaf))[:MAX_ERROR_LENGTH]
     failure = CodeError(reason, text + location)
@@ -226,7 +227,8 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
     phase = workflow.phases[request["phase"]]
     if phase._gate is not None and not evaluate_from_results(phase._gate, request["results"]):
         return SKIPPED_RESULT
-    stop, context = False, _build_context(workflow, request, chain)
+    stop = False
+    context = _build_context(workflow, request, chain)
     with _as_handler_error(phase.handler, context):
         try:
             value = await phase.handler(context)
@@ -513,7 +515,8 @@ def _check_size(value: bytes | list[bytes] | None) -> None:
 
 async def serve(requests: int, responses: int, options: Message, specs: list[str]) -> None:
     """Load the workflows, report them to the agent, and handle requests concurrently until the pipe closes."""
-    loop, threads = asyncio.get_running_loop(), HandlerThreadPool(options.get("threads", THREADS))
+    loop = asyncio.get_running_loop()
+    threads = HandlerThreadPool(options.get("threads", THREADS))
     calls: dict[int, asyncio.Future[Message]] = {}
     numbers = count()
     loop.set_default_executor(threads)
@@ -686,7 +689,8 @@ def _enable_info_logs() -> None:
 
 def _exit_with_agent(requests: int) -> None:
     """Wait until the agent exits or closes its pipe, then kill this process group after a grace period."""
-    pipe, agent = select.poll(), os.getppid()
+    pipe = select.poll()
+    agent = os.getppid()
     pipe.register(requests, 0)
     # Linux reports a hang-up even with an empty event mask. macOS does not, so also watch for a new parent.
     while not pipe.poll(PARENT_POLL_MS) and os.getppid() == agent:

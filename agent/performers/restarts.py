@@ -80,7 +80,8 @@ async def open_launcher(config: PerformerConfig, operator: Address) -> AsyncIter
 
 
 async def _supervise(launch: Launch, performer: GrpcPerformer, config: PerformerConfig) -> None:
-    loop, restarts = asyncio.get_running_loop(), RestartBackoff()
+    loop = asyncio.get_running_loop()
+    restarts = RestartBackoff()
     while True:
         started_at = loop.time()
         try:
@@ -117,7 +118,8 @@ async def _wait_for_failure(
 async def _wait_until_unhealthy(performer: GrpcPerformer, config: PerformerConfig) -> str:
     """Wait until the performer misses its start timeout or fails too many health checks in a row. Return the reason."""
     loop = asyncio.get_running_loop()
-    until, backoff_s = loop.time() + config.start_timeout_s, INITIAL_PROBE_INTERVAL_S
+    until = loop.time() + config.start_timeout_s
+    backoff_s = INITIAL_PROBE_INTERVAL_S
     while (problem := await _probe(performer)) is not None and not performer.has_served:
         if loop.time() >= until:
             return f"The performer did not serve within {config.start_timeout_s:.0f} s: {problem}"

@@ -197,7 +197,8 @@ class CauseChecks:
             return Rejection(
                 Reason.EVENT_UNSEEN, f"The execution refers to {where}{emitter_text}, which was not found."
             )
-        block, (head, _time) = located[1].block, origin.head
+        block = located[1].block
+        (head, _time) = origin.head
         if head < block + self.confirmations:
             detail = f"The event is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
             return Rejection(Reason.EVENT_UNSEEN, detail)

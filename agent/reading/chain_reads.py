@@ -247,7 +247,9 @@ class ChainReads:
     async def _fetch_pinned_block(self) -> Block:
         """Return the pinned block's header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it yet."""
         if self._header is None:
-            chain, at, confirmations = self.point.chain, self.point.at, self.point.confirmations
+            chain = self.point.chain
+            at = self.point.at
+            confirmations = self.point.confirmations
             header = self.point.known_header
             if header is None or (header.number, header.timestamp) != (at.block, at.time):
                 header = await chain.block(at.block)

@@ -39,7 +39,8 @@ class KeptDeliveries:
     ) -> bool:
         """Return True if the result, or the calls for which it stands, were delivered. Raises ChainError."""
         if (kept := self.plan.kept_at(phase_index)) is not None and kept.has_calls:
-            workflow_id, (execution_id, phase_index) = kept.execution.workflow.workflow_id, kept.key
+            workflow_id = kept.execution.workflow.workflow_id
+            (execution_id, phase_index) = kept.key
         return await self.destinations.is_delivered(chain_id, workflow_id, execution_id, phase_index)
 
 
@@ -51,7 +52,8 @@ async def restore_inputs(request: PhaseRequest, snapshot: ChainSnapshot, chain: 
     """
     if (plan := snapshot.plan) is None:
         return request
-    definition, results = plan.workflow.definition, list[tuple[PhaseIndex, bytes | None]]()
+    definition = plan.workflow.definition
+    results = list[tuple[PhaseIndex, bytes | None]]()
     for index, result in request.dependency_results:
         kept = plan.kept_at(index)
         if (kept is not None and result != kept.signed) or (plan.is_barred(index) and result is not None):

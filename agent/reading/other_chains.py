@@ -38,7 +38,8 @@ class OtherChain:
     """One connection's view of a chain that handlers may read. It sends no request until a handler does."""
 
     def __init__(self, state: ChainState, confirmations: int = 1) -> None:
-        self.state, self._confirmations = state, confirmations
+        self.state = state
+        self._confirmations = confirmations
         self._head = CachedRead(state.head, HEAD_CACHE_S)
         self._searches = CoalescedReads[ChainTime, Block]()
 
@@ -67,7 +68,8 @@ class OtherChain:
         number = await first_block_since(self.state, last, time + 1)
         if number == 0:
             raise ChainReadError(Reason.STATE_UNAVAILABLE, f"The chain began after Unix time {time}.")
-        chosen, child = await require_block(self.state, number - 1), await require_block(self.state, number)
+        chosen = await require_block(self.state, number - 1)
+        child = await require_block(self.state, number)
         # The search may have read headers of two forks. A parent and its child prove the choice by themselves.
         if child.parent_hash != chosen.hash or not chosen.timestamp <= time < child.timestamp:
             raise ChainError(Reason.ENDPOINT_LAGS, f"A reorg replaced block {number} during the search.")

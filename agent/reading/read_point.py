@@ -141,7 +141,8 @@ async def earliest_satisfied_block(
     a watched price, so such data is treated as holding since the attempt's start. `logs` holds the first log of each
     awaited event.
     """
-    started, now = ReadBlock(view.started_block, view.started_at), ReadBlock(view.block, view.as_of)
+    started = ReadBlock(view.started_block, view.started_at)
+    now = ReadBlock(view.block, view.as_of)
 
     async def since(subcondition: Condition) -> BlockNumber | None:
         """Return the first block at which the condition held, or None if it does not hold yet."""
@@ -180,7 +181,8 @@ async def earliest_satisfied_time(
     Thresholds hold at an unconfirmed block, which a reorg can replace with a much later one. A time threshold therefore
     gives its own time, and a block threshold that of the block which it confirms. Raises ChainError.
     """
-    time, block = view.started_at, view.started_block
+    time = view.started_at
+    block = view.started_block
     for part in parts:
         match part:
             case TimeThreshold(when) if when <= view.as_of:
@@ -205,7 +207,8 @@ async def first_block_at_or_after(
     guesses = 0
     while late.block - early.block > 1:
         # Invariant: early.time < when <= late.time.
-        blocks, seconds = late.block - early.block, late.time - early.time
+        blocks = late.block - early.block
+        seconds = late.time - early.time
         step = blocks // 2 if guesses >= MAX_INTERPOLATION_STEPS else (when - early.time) * blocks // seconds
         guesses += 1
         middle = await fetch_block(BlockNumber(early.block + min(max(step, 1), blocks - 1)), chain)
@@ -228,7 +231,9 @@ class TickReads:
     """Waits for the block of each tick with a `depth`, and records the block before the handler reads it."""
 
     def __init__(self, chain: Chain, log: BlockLog) -> None:
-        self._chain, self._finder, self._log = chain, TickBlockFinder(chain), log
+        self._chain = chain
+        self._finder = TickBlockFinder(chain)
+        self._log = log
         self._head = CachedRead(self._read_head, POLL_S)
 
     async def _read_head(self) -> Block:
@@ -248,8 +253,10 @@ class TickReads:
         return point, replace(snapshot, clock=snapshot.tick_time + loop_time() - began)
 
     async def _wait_for_block(self, tick: Tick, snapshot: ChainSnapshot) -> TickBlock:
-        view, schedule = snapshot.view, snapshot.schedule
-        start, head = DatedBlock(view.started_block, view.started_at), DatedBlock(view.block, view.as_of)
+        view = snapshot.view
+        schedule = snapshot.schedule
+        start = DatedBlock(view.started_block, view.started_at)
+        head = DatedBlock(view.block, view.as_of)
         until = loop_time() + min(MAX_WAIT_S, WAIT_SHARE * (schedule.close_time(tick) - snapshot.tick_time))
         has_polled = False
         while True:
@@ -261,5 +268,6 @@ class TickReads:
                     raise
             if has_polled:  # the first head comes from the snapshot, which may be old
                 await asyncio.sleep(POLL_S)
-            latest, has_polled = await self._head.read(), True
+            latest = await self._head.read()
+            has_polled = True
             head = DatedBlock(latest.number, latest.timestamp)

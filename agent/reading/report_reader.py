@@ -77,7 +77,8 @@ class ReportReader:
 
     async def _fetch_report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""
-        contract, reports = load_contract("Reports"), request.slot.state_machine
+        contract = load_contract("Reports")
+        reports = request.slot.state_machine
         report_key = request.chain_id, request.execution_id, request.phase_index, request.number
         try:
             report = await self.chain.call_latest(

@@ -36,7 +36,8 @@ async def check_retirement(
         for index, phase in enumerate(definition.phases)
         if returns_calls(phase) and index not in execution.resolved
     ]
-    head, consumers = await chain.head(), await accounts.read_named_consumers(remaining)
+    head = await chain.head()
+    consumers = await accounts.read_named_consumers(remaining)
     for consumer in sorted({named.account for named in consumers.values()} - {ZERO_ADDRESS}):
         policy = await read_policy(chain, consumer, head)
         if policy is not None and not await is_trusted_now(chain, policy, version.definition_hash, head):

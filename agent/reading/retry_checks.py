@@ -50,7 +50,8 @@ class RetryChecks:
         head: BlockNumber,
     ) -> ResumePlan | Rejection | None:
         """Return a rejection unless the execution may act on its event, and a plan for a retry. Raises ChainError."""
-        chain, accounts = self.events.chain, self.authorization.accounts
+        chain = self.events.chain
+        accounts = self.authorization.accounts
         original, retried = await trace_retries(chain, event)
         root = retried[-1] if retried else execution
         rejection = await self.events.check(root.execution_id, original, at.block, head)

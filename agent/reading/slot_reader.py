@@ -118,7 +118,8 @@ class SlotReader:
         snapshot = self._known_stream_snapshot(slot, follows_tick) if slot.tick or follows_tick else None
         if snapshot is None:
             reading = await self._confirm_for_tick(slot) if slot.tick else None
-            began, head = loop_time(), self.scanned_head
+            began = loop_time()
+            head = self.scanned_head
             read = self._read_task if slot.kind is ContractKind.TASK else self._read_phase
             snapshot = reading.snapshot if reading else await read(slot)
             if self._is_running_stream(slot, snapshot):
@@ -138,10 +139,12 @@ class SlotReader:
 
         `check_cause` runs before the new state is used, so that ticks find its result cached. Raises ChainError.
         """
-        known, loop = self.streams.get(slot), asyncio.get_running_loop()
+        known = self.streams.get(slot)
+        loop = asyncio.get_running_loop()
         if known is None or known.is_refreshing or (began := loop.time()) < known.refresh_at:
             return
-        known.is_refreshing, known.refresh_at = True, began + RETRY_S
+        known.is_refreshing = True
+        known.refresh_at = began + RETRY_S
         try:
             reading = await self._confirm_stream(slot, began - REFRESH_S)
             if reading is None:
@@ -173,7 +176,8 @@ class SlotReader:
         """Return a known stream's state if a scan that began at or after this time shows it as unchanged."""
         if self.streams.count_active(loop_time()) < MIN_STREAMS_TO_SCAN:
             return None
-        scan, known = await self._changes.scan(not_before), self.streams.get(slot)
+        scan = await self._changes.scan(not_before)
+        known = self.streams.get(slot)
         snapshot = None if scan is None or known is None else known.advance_to(scan)
         return None if scan is None or snapshot is None else SlotRead(snapshot, scan.began, is_from_scan=True)
 
@@ -266,7 +270,8 @@ class SlotReader:
 
         The time of the first message is not used, because a message can refer to a slot long before the slot opens.
         """
-        now, since = asyncio.get_running_loop().time(), self._open_since.get(slot)
+        now = asyncio.get_running_loop().time()
+        since = self._open_since.get(slot)
         if since is not None:
             return now - since
         if _is_open(slot, snapshot.view) and check_tick(slot.tick, snapshot) is None:
@@ -350,7 +355,8 @@ class AbandonedPhases:
     ) -> bytes:
         """Await the handler. Raises HandlerError if the execution fails or is cancelled, or the deadline passes."""
         self._running += 1
-        scope, loop = asyncio.timeout(None), asyncio.get_running_loop()
+        scope = asyncio.timeout(None)
+        loop = asyncio.get_running_loop()
         pollers: list[asyncio.Task[HandlerError]] = []
         # Most handlers end before the first read, and a timer costs much less than a task.
         timer = loop.call_later(

@@ -102,7 +102,8 @@ class StateChanges:
                 self._paused_until = loop_time() + BACKOFF_S
                 return None
             if self.latest.since is None:
-                self._unsettled, self._seen = [self.latest], frozenset()
+                self._unsettled = [self.latest]
+                self._seen = frozenset()
             self.on_scan(self.latest)
             return self.latest
 
@@ -117,7 +118,8 @@ class StateChanges:
             return Scan(began, head)
         if head.parent_hash != since.hash and await self.chain.block(since.number) != since:
             return Scan(began, head)
-        first, changed = BlockNumber(self._unsettled[0].head.number + 1), set[ExecutionId]()
+        first = BlockNumber(self._unsettled[0].head.number + 1)
+        changed = set[ExecutionId]()
         read = partial(self.chain.logs_matching, self.chain.state_machine, ())
         logs = frozenset(
             [entry async for _, part in read_in_ranges(read, first, head.number) for entry in part]

@@ -61,7 +61,8 @@ class KnownStream:
 
     def advance_to(self, scan: Scan) -> ChainSnapshot | None:
         """Return the state at the scan's head, or None if it may have changed."""
-        view, head = self.snapshot.view, scan.head
+        view = self.snapshot.view
+        head = scan.head
         if self.unchanged_at != head or head.timestamp > view.deadline or scan.began >= self.reread_at:
             return None
         if head.number <= view.block:
@@ -71,7 +72,8 @@ class KnownStream:
 
     def keep_cause(self, newer: ChainSnapshot) -> ChainSnapshot:
         """Return the newer snapshot, marked as covered by the last check of its cause if that check is recent."""
-        old, new = self.snapshot.view, newer.view
+        old = self.snapshot.view
+        new = newer.view
         checked = self.snapshot.cause_head
         is_covered = (
             (old.started_block, old.started_at) == (new.started_block, new.started_at)
@@ -111,17 +113,22 @@ class StreamSnapshots:
 
     def put(self, slot: ObservationSlot, reading: SlotRead) -> None:
         """Store a state, unless a read that began later has finished first."""
-        snapshot, began, view = reading.snapshot, reading.began, reading.snapshot.view
+        snapshot = reading.snapshot
+        began = reading.began
+        view = reading.snapshot.view
         known = self.get(slot) or KnownStream(snapshot, began, began)
         if began < known.read_at:
             return
-        known.snapshot, known.read_at, known.refresh_at = snapshot, began, began + REFRESH_S
+        known.snapshot = snapshot
+        known.read_at = began
+        known.refresh_at = began + REFRESH_S
         known.active_until = began + MAX_AGE_S + snapshot.schedule.interval_s
         if not reading.is_from_scan:
             # Scans reveal a reorg only of a scanned head, so the attempt must have started at or before that block.
             head = reading.scanned_head
             is_covered = head is not None and view.started_block <= head.number <= view.block
-            known.unchanged_at, known.reread_at = head if is_covered else None, began + REREAD_S
+            known.unchanged_at = head if is_covered else None
+            known.reread_at = began + REREAD_S
         self._known.put_most_recent(slot.at_tick(Tick(0)), known)
 
     def drop(self, slot: ObservationSlot) -> None:
@@ -139,7 +146,8 @@ class StreamSnapshots:
         known = self.get(response.slot.observation_slot) if response.slot.tick else None
         if known is None:
             return None
-        interval_s, operators = known.snapshot.schedule.interval_s, len(known.snapshot.table.operators)
+        interval_s = known.snapshot.schedule.interval_s
+        operators = len(known.snapshot.table.operators)
         return known.retention.ttl_s(response, size, interval_s, operators, self.count_active(now))
 
     def record_chain_read(self, slot: ObservationSlot) -> None:

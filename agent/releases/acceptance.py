@@ -41,14 +41,16 @@ class Acceptance:
 
     def decision(self, digest: bytes) -> Decision | None:
         """Return the operator's decision. A rejection from either source overrides an approval from the other."""
-        listing, command = self.listings.get(digest), self._command(digest)
+        listing = self.listings.get(digest)
+        command = self._command(digest)
         if listing is not None and listing.is_rejection:
             return Decision.REJECTED
         return Decision.APPROVED if listing is not None and command is None else command
 
     def hold(self, digest: bytes, now: int) -> ReleaseState | None:
         """Return the release's state if it is rejected or waiting for review. Return None if it is accepted."""
-        record, decision = self.records[digest], self.decision(digest)
+        record = self.records[digest]
+        decision = self.decision(digest)
         # Every call of a running release takes this path, which does not scan the other releases.
         held = policy.hold(record, decision, None, now)
         if held is None or held.status is ReleaseStatus.REJECTED:
@@ -75,7 +77,8 @@ class Acceptance:
 
     def label(self, digest: bytes) -> str:
         """Return the decision and its source, as in `ReleaseRecord.decision`."""
-        listing, command = self.listings.get(digest), self._command(digest)
+        listing = self.listings.get(digest)
+        command = self._command(digest)
         if command is Decision.UNREADABLE:
             return self.records[digest].decision
         if listing is not None and (listing.is_rejection or command is not Decision.REJECTED):

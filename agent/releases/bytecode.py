@@ -48,7 +48,9 @@ async def compile_packages(
     if not (sources := await in_thread(_find_sources, folder)):
         return
     batch: list[tuple[Path, bytes]] = []
-    folders, done, batch_bytes = set[Path](), 0, 0
+    folders = set[Path]()
+    done = 0
+    batch_bytes = 0
     with suppress(TimeoutError):
         async with asyncio.timeout(TIMEOUT_S), aclosing(_compile(sources, confinement)) as results:
             async for source, compiled in results:
@@ -61,7 +63,8 @@ async def compile_packages(
                 done, batch_bytes = done + 1, batch_bytes + len(compiled)
                 if batch_bytes >= BATCH_BYTES:
                     await in_thread(_write, batch)
-                    batch, batch_bytes = [], 0
+                    batch = []
+                    batch_bytes = 0
     await in_thread(_write, batch)
     if done < len(sources):
         log.warning("a release's dependencies are only partly compiled", compiled=done, files=len(sources))

@@ -171,7 +171,8 @@ def record_decisions(state: CreatorState) -> None:
     """
     if not state.has_read:
         return
-    acceptance, now = state.acceptance, int(time.time())
+    acceptance = state.acceptance
+    now = int(time.time())
     for digest, record in list(state.records.items()):
         if (decision := acceptance.label(digest)) == record.decision:
             continue
@@ -220,7 +221,8 @@ class FolderKeeper:
             async with self.state.reporting("cannot read a creator's folder"):
                 await self.state.installer.scan()
                 self._saved = await self.state.installer.in_thread(self.state.installer.folder.read_records)
-                self.state.records, is_read = dict(self._saved), True
+                self.state.records = dict(self._saved)
+                is_read = True
             if not is_read:
                 await asyncio.sleep(self.state.shared.poll_interval_s)
 
@@ -296,7 +298,8 @@ class AnnouncementFollower:
 
     async def _wait_for_next_read(self, failures: int) -> None:
         """Wait for the regular read, or until a review delay begins or ends. Only a read counts a delay's time."""
-        state, pause_s = self.state, self.state.shared.poll_interval_s
+        state = self.state
+        pause_s = self.state.shared.poll_interval_s
         holds = filter(None, map(state.hold, self._in_review))
         remaining_s = (max(hold.until - state.now, pause_s) for hold in holds if hold.until)
         until = loop_time() + min(
@@ -313,7 +316,8 @@ class AnnouncementFollower:
         return announcement_interval_s(self.state.shared, self.state.sources.poll_interval_s)
 
     async def _read_announcements(self) -> None:
-        in_review, self._in_review = self._in_review, set()
+        in_review = self._in_review
+        self._in_review = set()
         listed = await self.state.sources.announcements.announcements(self.state.address)
         announced = {announcement.digest: announcement for announcement in reversed(listed)}
         is_delaying = any(
@@ -334,7 +338,8 @@ class AnnouncementFollower:
             if not self.state.has_read:
                 latest = {announcement.project: announcement.digest for announcement in listed}
                 self.state.unchecked = set(latest.values())
-            self.state.announced, self.state.now = announced, now
+            self.state.announced = announced
+            self.state.now = now
             self._in_review = set(filter(self._is_delay_running, announced))
             self.state.read_secrets()
             self._forget_withdrawn()

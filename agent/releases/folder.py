@@ -31,7 +31,9 @@ from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.runtime.disk_sync import sync_file, sync_folder
 from hourglass.workflow.identifiers import Address
 
-DECISIONS, LATEST_DECISIONS, SPARES = "decisions", "latest-decisions", "spare-rejections"
+DECISIONS = "decisions"
+LATEST_DECISIONS = "latest-decisions"
+SPARES = "spare-rejections"
 RESERVED_REJECTIONS = 8
 """Number of one creator's releases that the operator can reject while the disk is full."""
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
@@ -207,7 +209,8 @@ def write_atomically(path: Path, data: bytes) -> None:
 
 
 def _decode_record(fields: Mapping[str, Any]) -> ReleaseRecord:
-    secrets, failure = fields["secrets"], fields["failure"]
+    secrets = fields["secrets"]
+    failure = fields["failure"]
     return ReleaseRecord(
         int(fields["announced_at"]),
         int(fields["review_s"]),

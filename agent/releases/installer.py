@@ -57,7 +57,8 @@ class Downloader:
         self._guard = create_mirror_guard(
             config.private_mirrors, egress.ca_file, egress.allowed_hosts, egress.proxy
         )
-        self._store, self._download = store, None if host is None else host.download_from_mirror
+        self._store = store
+        self._download = None if host is None else host.download_from_mirror
 
     async def download(self, announcement: Announcement, work: Work | None = None) -> bytes:
         """Download and return the bundle of an announced release. Raises RefusedError."""
@@ -272,7 +273,8 @@ class Installer:
             return ()
         dependencies = await self.in_thread(_with_earlier_wheels, installation)
         async with self._wheels:
-            limits, max_bytes = InstallLimits(), room()
+            limits = InstallLimits()
+            max_bytes = room()
             limits = replace(
                 limits,
                 download_bytes=min(limits.download_bytes, max_bytes),
@@ -306,7 +308,8 @@ class Installer:
 
 
 def _with_earlier_wheels(installation: Installation) -> list[Dependency]:
-    earlier, narrowed = set(installation.wheels), []
+    earlier = set(installation.wheels)
+    narrowed = []
     for dependency in installation.manifest.dependencies:
         hashes = tuple(sha256 for sha256 in dependency.hashes if f"{PLATFORM} {sha256}" in earlier)
         narrowed.append(replace(dependency, hashes=hashes or dependency.hashes))
@@ -328,7 +331,8 @@ def _children(folder: Path) -> list[Path]:
 
 
 def _scan(folder: CreatorFolder) -> tuple[dict[bytes, int], dict[bytes, int]]:
-    bundles, installed = {}, {}
+    bundles = {}
+    installed = {}
     for leftover in (*folder.path.glob(f"{STAGING_PREFIX}*"), *folder.bundles.glob(f"{STAGING_PREFIX}*")):
         with suppress(OSError):
             leftover.unlink()

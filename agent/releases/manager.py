@@ -43,7 +43,9 @@ class ReleaseManager(Releases):
     """Manages the releases of all creators that the operator accepts. Create it with `open`."""
 
     def __init__(self, config: ReleasesConfig, sources: Sources, tasks: asyncio.TaskGroup) -> None:
-        self._config, self._sources, self._tasks = config, sources, tasks
+        self._config = config
+        self._sources = sources
+        self._tasks = tasks
         self._creators: dict[Address, CreatorReleases] = {}
         self._followers: dict[Address, asyncio.Task[None]] = {}
         self._advertised: dict[Address, dict[bytes, ReleaseState]] | None = None
@@ -186,7 +188,8 @@ class ReleaseManager(Releases):
                     await self._apply_change(pending)
                     log.info("applied the changed `releases` setting", creators=len(pending.creators))
                 if pending is not None:
-                    self._has_unapplied_change, pending = False, None
+                    self._has_unapplied_change = False
+                    pending = None
             except HourglassError as error:
                 self._has_unapplied_change = True
                 if not is_retry:

@@ -28,7 +28,8 @@ class Preparer:
     """Runs a creator's jobs in the given task group. Each release has at most one active job."""
 
     def __init__(self, state: CreatorState, tasks: asyncio.TaskGroup) -> None:
-        self._state, self._tasks = state, tasks
+        self._state = state
+        self._tasks = tasks
 
     def start_background_jobs(self) -> None:
         """Start the downloads and checks that are due and that the budget allows."""
@@ -42,7 +43,8 @@ class Preparer:
                 continue
             if not self._can_afford(digest, now):
                 return
-            record, hold = self._state.records[digest], self._state.hold(digest)
+            record = self._state.records[digest]
+            hold = self._state.hold(digest)
             if hold is None:
                 if (
                     self._state.is_stale(digest)
@@ -139,7 +141,8 @@ class Preparer:
             self._state.retries.succeed(job.digest)
         if not job.runs_code or not self._state.is_allowed(job):
             return None
-        shared, runtime = self._state.shared, self._state.runtime
+        shared = self._state.shared
+        runtime = self._state.runtime
         installation = await self._state.installer.install(
             bundle,
             shared.index,

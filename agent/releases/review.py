@@ -56,9 +56,11 @@ async def read_releases(config: AgentConfig, chain: EvmChain) -> list[KnownRelea
 
     Each creator's releases are listed oldest first.
     """
-    setting, contract = releases_setting(config), await open_releases(chain, config.chain)
+    setting = releases_setting(config)
+    contract = await open_releases(chain, config.chain)
     assert contract is not None, "AgentConfig requires chain.releases together with releases"
-    now, known = (await chain.head()).timestamp, []
+    now = (await chain.head()).timestamp
+    known = []
     for creator in setting.creators:
         folder = CreatorFolder(setting.directory, Address.parse(creator.address))
         announcements = await contract.announcements(folder.creator)
@@ -75,7 +77,8 @@ def _evaluate(
     now: int,
     chain_ids: frozenset[int],
 ) -> list[KnownRelease]:
-    records, known = folder.read_records(), []
+    records = folder.read_records()
+    known = []
     for announcement in announcements:
         digest = announcement.digest
         records[digest] = policy.observe(records.get(digest), announcement.announced_at)
@@ -86,7 +89,8 @@ def _evaluate(
     announced = {announcement.digest: announcement for announcement in announcements}
     previous = acceptance.previous_releases({digest: entry.project for digest, entry in announced.items()})
     for digest, announcement in announced.items():
-        record, hold = records[digest], acceptance.hold(digest, now)
+        record = records[digest]
+        hold = acceptance.hold(digest, now)
         problems = Egress(record.hosts, record.secrets or (), gateway).secret_problems()
         missing = policy.missing_chains(record, chain_ids)
         state = hold or policy.accepted_state(record, problems, is_installing=False, missing_chains=missing)
@@ -124,7 +128,8 @@ class Bundles:
     """
 
     def __init__(self, config: AgentConfig, stack: AsyncExitStack) -> None:
-        self._config, self._stack = config, stack
+        self._config = config
+        self._stack = stack
         self._store: BundleStore | None = None
         self._has_connected = False
 

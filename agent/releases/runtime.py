@@ -136,7 +136,9 @@ class ConfinedRuntimes:
         other_chains: tuple[ConnectionConfig, ...] = (),
         waiver: SandboxWaiver | None = None,
     ) -> None:
-        self._chain, self._other_chains, self._waiver = chain, other_chains, waiver
+        self._chain = chain
+        self._other_chains = other_chains
+        self._waiver = waiver
         self._shared = store, environment, protected, chain_slots
         self._histories: dict[str, SharedHistories] = {}
 

@@ -35,7 +35,8 @@ class ReleaseCalls:
     """Checks each call against the operator's policy and the creator's limits."""
 
     def __init__(self, state: CreatorState, preparer: Preparer) -> None:
-        self._state, self._preparer = state, preparer
+        self._state = state
+        self._preparer = preparer
         self._waiting = deque[asyncio.Event]()
 
     def running_code(self, digest: bytes) -> PythonPerformer | None:

@@ -128,7 +128,8 @@ class Retries:
     def succeed(self, digest: bytes) -> None:
         """End the backoff of the release, and that of the creator."""
         self.forget(digest)
-        self._failures, self.resume_at = 0, 0.0
+        self._failures = 0
+        self.resume_at = 0.0
 
     def hasten(self, digest: bytes) -> None:
         """Allow the release's next attempt at once, but keep its count of failures."""
@@ -147,7 +148,10 @@ class CreatorState:
         self, config: CreatorConfig, shared: ReleasesConfig, sources: Sources, runtime: ConfinedRuntime
     ) -> None:
         self.address = Address.parse(config.address)
-        self.config, self.shared, self.sources, self.runtime = config, shared, sources, runtime
+        self.config = config
+        self.shared = shared
+        self.sources = sources
+        self.runtime = runtime
         self.listings = config.listings
         self.installer = Installer(CreatorFolder(shared.directory, self.address))
         self.log = log.bind(creator=config.address)

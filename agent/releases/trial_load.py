@@ -22,11 +22,9 @@ from hourglass.releases.manifest import Manifest
 
 async def find_failure(manifest: Manifest, options: dict[str, Any]) -> str | None:
     """Start and stop the release's process with an operator's default quota."""
-    digest, code, packages = (
-        bytes.fromhex(options["digest"]),
-        Path(options["code"]),
-        Path(options["packages"]),
-    )
+    digest = bytes.fromhex(options["digest"])
+    code = Path(options["code"])
+    packages = Path(options["packages"])
     try:
         try:
             async with load_release(digest, manifest, code, packages, options["environment"], Quota()):

@@ -393,7 +393,8 @@ def check_tick(tick: Tick, snapshot: ChainSnapshot) -> Rejection | None:
             Reason.WRONG_TICK,
             f"Tick {tick} was requested, but {snapshot.view.phase_type.name} phases have no ticks.",
         )
-    schedule, now = snapshot.schedule, snapshot.tick_time
+    schedule = snapshot.schedule
+    now = snapshot.tick_time
     if tick > schedule.tick_count or now + TOLERANCE_S < schedule.due_time(tick):
         return Rejection(Reason.TICK_NOT_DUE, f"Tick {tick} is not due at time {int(now)}.")
     # Close the window by block time, not by the local clock. Agents of earlier releases sign a tick only once a block
@@ -453,7 +454,8 @@ def check_proposal_context(
     proposal: Proposal, snapshot: ChainSnapshot, identity: Identity
 ) -> Rejection | None:
     """Check that the slot accepts a proposal now, and that its proposer signed this one."""
-    view, slot = snapshot.view, proposal.slot
+    view = snapshot.view
+    slot = proposal.slot
     return (
         check_phase(proposal, view)
         or check_confirmations(slot, snapshot, identity)
@@ -493,7 +495,8 @@ def check_round(slot: Slot, snapshot: ChainSnapshot) -> Rejection | None:
         return reject_unless(is_speculative_round, Reason.WRONG_ROUND, "The chain has not started the phase.")
     elapsed_s: float
     if slot.tick == 0:
-        elapsed_s, length_s = snapshot.tick_time - view.started_at, view.deadline - view.started_at
+        elapsed_s = snapshot.tick_time - view.started_at
+        length_s = view.deadline - view.started_at
     else:
         elapsed_s = snapshot.tick_time - snapshot.schedule.due_time(slot.tick)
         length_s = snapshot.schedule.interval_s

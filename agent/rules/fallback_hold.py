@@ -39,7 +39,9 @@ def hold_time_s(proposal: Proposal, snapshot: ChainSnapshot) -> float:
     If the proposal lacks a key that the leader may still be waiting for, the hold includes that wait. A Byzantine
     backup could otherwise drop the key from every tick.
     """
-    view, table, schedule = snapshot.view, snapshot.table, snapshot.schedule
+    view = snapshot.view
+    table = snapshot.table
+    schedule = snapshot.schedule
     hold_s = fallback_hold_s(proposal.slot.round, len(view.aggregators), schedule.interval_s)
     if not hold_s or (tolerance := key_tolerance_of(snapshot.phase)) is None:
         return hold_s
@@ -59,7 +61,8 @@ def running_leader_hold_s(slot: Slot, snapshot: ChainSnapshot, senders: TickSend
     send the leader another observation, or none. The first backup's hold ends with the interval: if the leader has
     just failed, the next tick would otherwise supersede this one.
     """
-    listed, interval_s = snapshot.view.aggregators, snapshot.schedule.interval_s
+    listed = snapshot.view.aggregators
+    interval_s = snapshot.schedule.interval_s
     preceding = (
         round_leader(listed, slot.execution_id, slot.phase_index, Round(round), slot.tick)
         for round in range(slot.round % len(listed))

@@ -120,7 +120,8 @@ class ProposalConflicts:
 
     def add(self, conflict: ProposalConflict) -> None:
         """Record a conflict, and log the aggregator's address if that names it."""
-        first, second = conflict.first, conflict.second
+        first = conflict.first
+        second = conflict.second
         if (first.aggregator, first.inputs_hash) != (second.aggregator, second.inputs_hash):
             return  # A new allowlist or a reorg came between the two proposals.
         before = self.against(first.aggregator)
@@ -163,7 +164,8 @@ class ProposalConflicts:
 
 
 def _to_proof(conflict: ProposalConflict) -> ConflictProof:
-    slot, inputs = conflict.slot, conflict.first.inputs_hash
+    slot = conflict.slot
+    inputs = conflict.first.inputs_hash
     digest_of = partial(proposal_digest_of_hash, slot, conflict.operator_set, inputs)
     return {
         "operator_set": str(conflict.operator_set),

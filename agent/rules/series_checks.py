@@ -56,7 +56,8 @@ def check_series_proposal(
     proposal: SeriesProposal, snapshot: ChainSnapshot, identity: Identity
 ) -> Rejection | None:
     """Apply the rules for a series proposal that precede verification of the tick signatures."""
-    view, slot = snapshot.view, proposal.slot
+    view = snapshot.view
+    slot = proposal.slot
     return (
         check_phase(proposal, view)
         or check_confirmations(slot, snapshot, identity)
@@ -108,7 +109,8 @@ def _check_tick_order(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Reje
 
 
 def _check_proposed_ticks(proposal: SeriesProposal, snapshot: ChainSnapshot) -> Rejection | None:
-    slot, now = proposal.slot.observation_slot, snapshot.tick_time + TOLERANCE_S
+    slot = proposal.slot.observation_slot
+    now = snapshot.tick_time + TOLERANCE_S
     for certified_tick in proposal.certified:
         rejection = _check_certified_tick(certified_tick, slot, snapshot)
         # With a very low threshold, one operator could certify the last tick early and end the series. Standalone
@@ -175,7 +177,8 @@ def find_unaccounted_ticks(
 
     In a stream, only the ticks after the latest known value count.
     """
-    slot, aggregators = proposal.slot, snapshot.view.aggregators
+    slot = proposal.slot
+    aggregators = snapshot.view.aggregators
     if len(aggregators) < 2:
         return iter(())
     leader = partial(round_leader, aggregators, slot.execution_id, slot.phase_index)

@@ -66,7 +66,8 @@ def proposal_to_reduce(short: ShortProposal, snapshot: ChainSnapshot) -> Proposa
 
     One is enough for a `watch`, whose reducer is ours. Any other reducer may be an author's with a built-in one's name.
     """
-    claimed, table = short.expand(snapshot.table), snapshot.table
+    claimed = short.expand(snapshot.table)
+    table = snapshot.table
     if not snapshot.schedule.sends_calls:
         return claimed
     with_stake = next(seen for seen in claimed.observations if table.operator(seen.operator).weights[0])

@@ -68,7 +68,8 @@ class StartingEventChecks:
         key = execution_id, event_block
         if key in self._verdicts:
             return self._verdicts[key]
-        execution, head = await self.chain.execution(execution_id), await _fetch_block(self.chain, seen)
+        execution = await self.chain.execution(execution_id)
+        head = await _fetch_block(self.chain, seen)
         if execution is None:
             raise ChainError(
                 Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have execution 0x{execution_id.hex()} yet."
@@ -109,7 +110,8 @@ async def _started_before_event(
     if execution.started_at != event_block.timestamp:
         return execution.started_at < event_block.timestamp
     # Several blocks may share this second, and the contract stores no start block: retries overwrite those of phases.
-    read, size = partial(chain.execution_events, execution.execution_id), RangeSize(BLOCKS_PER_SECOND)
+    read = partial(chain.execution_events, execution.execution_id)
+    size = RangeSize(BLOCKS_PER_SECOND)
     async for first, events in read_in_ranges(read, event_block.number, head.number, size=size):
         if any(isinstance(logged.event, WorkflowExecutionStarted) for logged in events):
             return False
@@ -122,7 +124,8 @@ async def _check_event_age(
     chain: Chain, execution: ExecutionView, event: StartingEvent, event_block: Block, head: Block
 ) -> Rejection | None:
     """Reject an event that exceeded the maximum age when the execution started, or that predates its schedule."""
-    age_s, limit_s = execution.started_at - event_block.timestamp, max_start_delay_s(event.topics)
+    age_s = execution.started_at - event_block.timestamp
+    limit_s = max_start_delay_s(event.topics)
     if age_s > limit_s:
         workflow = await chain.workflow(execution.workflow_id)
         is_creators = workflow is not None and workflow.creator == execution.initiator
@@ -157,7 +160,8 @@ async def _schedule_start_if_after_event(
     for _ in range(MAX_RESUMPTIONS):
         if since is None or since <= event:
             return None
-        began, before = await _fetch_block(chain, since), await _fetch_block(chain, BlockNumber(since - 1))
+        began = await _fetch_block(chain, since)
+        before = await _fetch_block(chain, BlockNumber(since - 1))
         if execution.started_at >= began.timestamp:
             return since
         try:

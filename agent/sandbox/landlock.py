@@ -8,14 +8,20 @@ import struct
 from collections.abc import Collection, Iterable
 
 # These system calls have the same numbers on x86-64 and arm64. The C library has no wrappers for them.
-CREATE_RULESET, ADD_RULE, RESTRICT_SELF = 444, 445, 446
+CREATE_RULESET = 444
+ADD_RULE = 445
+RESTRICT_SELF = 446
 QUERY_VERSION = RULE_PATH_BENEATH = 1
 O_PATH = 0o10000000
 """The same on x86-64 and arm64. `os` defines this flag only on Linux."""
-WRITE_FILE, READ_FILE, READ_DIR = 1 << 1, 1 << 2, 1 << 3
+WRITE_FILE = 1 << 1
+READ_FILE = 1 << 2
+READ_DIR = 1 << 3
 FILE_RIGHTS_BY_ABI = {1: 13, 2: 14, 3: 15, 4: 15, 5: 16}
 """The number of file access rights that each ABI version defines."""
-NETWORK_ABI, SCOPE_ABI, AUDIT_ABI = 4, 6, 7
+NETWORK_ABI = 4
+SCOPE_ABI = 6
+AUDIT_ABI = 7
 TCP_BIND_AND_CONNECT = ABSTRACT_SOCKETS_AND_SIGNALS = 0b11
 LOG_SAME_EXEC_OFF = 1 << 0
 """Keeps denied accesses out of the host's audit log, which no quota protects. By default, the kernel records each

@@ -23,7 +23,9 @@ from typing import Any
 
 MIB = 2**20
 ARCHITECTURES = ("x86_64", "aarch64")
-PR_SET_PDEATHSIG, PR_SET_NO_NEW_PRIVS, PR_SET_THP_DISABLE = 1, 38, 41
+PR_SET_PDEATHSIG = 1
+PR_SET_NO_NEW_PRIVS = 38
+PR_SET_THP_DISABLE = 41
 NICENESS = 5
 """The `nice` value of a sandboxed process. Each of its threads gets about a third of the CPU priority of an agent
 thread.

@@ -28,7 +28,8 @@ def metered(work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
     resume: Callable[[Any], Any] = steps.send
     value: Any = None
     while True:
-        began, measured_s = time.thread_time(), quota.event_loop.measured_s
+        began = time.thread_time()
+        measured_s = quota.event_loop.measured_s
         try:
             awaited = resume(value)
         except StopIteration as stop:
@@ -38,7 +39,8 @@ def metered(work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
         try:
             resume, value = steps.send, (yield awaited)
         except BaseException as error:
-            resume, value = steps.throw, error
+            resume = steps.throw
+            value = error
 
 
 class _MeteredPipe(asyncio.Protocol):
@@ -47,7 +49,9 @@ class _MeteredPipe(asyncio.Protocol):
     _transport: asyncio.ReadTransport
 
     def __init__(self, reader: asyncio.StreamReader, quota: Quota) -> None:
-        self._reader, self._quota, self._pauses = reader, quota, 0
+        self._reader = reader
+        self._quota = quota
+        self._pauses = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.ReadTransport, transport)

@@ -23,7 +23,8 @@ MIB = 2**20
 SAMPLE_INTERVAL_S = 0.1
 CPU_BURST_S = 1.0
 """Seconds of CPU time that an author's processes may use in a burst after being idle."""
-LOG_LINES_PER_S, LOG_BURST = 20, 1_000
+LOG_LINES_PER_S = 20
+LOG_BURST = 1_000
 MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
 """The average rate and the burst size of unrequested messages that an author's processes may send to the agent. At this
 rate, handling them takes a few percent of the agent's time.
@@ -135,7 +136,8 @@ class Quota:
     def usage(self) -> Usage:
         """The running processes' memory and threads, and the CPU time of all processes so far."""
         running = self._usage.values()
-        threads, memory = sum(own.threads for own in running), sum(own.memory_bytes for own in running)
+        threads = sum(own.threads for own in running)
+        memory = sum(own.memory_bytes for own in running)
         return Usage(self._measured_cpu_s, threads, memory)
 
     @asynccontextmanager
@@ -185,7 +187,8 @@ class Quota:
 
         The process's first `free_cpu_s` seconds of CPU time are not counted.
         """
-        pid, is_paused = process.pid, False
+        pid = process.pid
+        is_paused = False
         self._usage[pid] = Usage(free_cpu_s)
         try:
             with suppress(OSError):

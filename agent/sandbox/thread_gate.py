@@ -50,7 +50,8 @@ async def _answer_requests(listener: int, wait_for_turn: Callable[[], Awaitable[
 
 
 async def _wait_until_readable(descriptor: int) -> None:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
     loop.add_reader(descriptor, readable.set)
     try:
         await readable.wait()

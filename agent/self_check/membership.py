@@ -72,7 +72,8 @@ class SetMembership:
                 latest_table if isinstance(latest_table, Rejection) else _check_table(latest_table, identity)
             )
             if rejection is not None and self.sets.get(operator_set) != rejection:
-                reason, advice = rejection.reason, rejection.advice or rejection.reason.advice
+                reason = rejection.reason
+                advice = rejection.advice or rejection.reason.advice
                 log.warning(reason.summary, reason=reason.code, detail=rejection.detail, advice=advice)
             self.sets[operator_set] = rejection
 

@@ -94,7 +94,8 @@ class MissedPhases:
 
         The bus and the endpoint then work, so a poll can wait. The next poll still covers every block.
         """
-        has_signed, self._has_signed = self._has_signed, False
+        has_signed = self._has_signed
+        self._has_signed = False
         return has_signed and not (self._has_new_attempt or self._completed)
 
     def record_release(self, slot: ObservationSlot) -> None:
@@ -163,7 +164,8 @@ class MissedPhases:
             if attempt not in self._received:
                 slot = ObservationSlot(self.chain.chain_id, self.chain.state_machine, *attempt, Tick(0))
                 self._record_miss(slot, Reason.NOT_RECEIVED)
-        self._completed, self._has_new_attempt = tuple(completed), False
+        self._completed = tuple(completed)
+        self._has_new_attempt = False
 
 
 def _counts_as_miss(reason: Reason, is_release: bool) -> bool:

@@ -146,7 +146,9 @@ class MissedTicks:
 
     def record_start(self, slot: ObservationSlot, snapshot: ChainSnapshot) -> None:
         """Record that a verified tick of a stream is about to run its handler."""
-        now, series, stream = self.clock(), slot.at_tick(Tick(0)), self._find(slot)
+        now = self.clock()
+        series = slot.at_tick(Tick(0))
+        stream = self._find(slot)
         if stream is None or stream.schedule.started_at != snapshot.view.started_at:
             workflow = "0x" + snapshot.view.workflow_id.hex()
             stream = _Stream(workflow, snapshot.phase.name, snapshot.schedule, slot.tick)

@@ -52,7 +52,8 @@ class _StartupCounts:
 
     def add(self, listeners: Listeners, now: float) -> None:
         # Positions start again from zero if the bus loses the consumer, so only an increase shows activity.
-        previous, self._previous = self._previous or listeners, listeners
+        previous = self._previous or listeners
+        self._previous = listeners
         self._has_acknowledged |= listeners.acknowledged > previous.acknowledged
         # The requests of an agent with a backlog are served at once, so only its deliveries show.
         if listeners.count or listeners.delivered > previous.delivered:
@@ -77,7 +78,8 @@ class DuplicateAgentDetector:
 
     async def wait_until_sole_subscriber(self, count: CountSubscribers) -> bool:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
-        counts, backoff_s = _StartupCounts(), POLL_S
+        counts = _StartupCounts()
+        backoff_s = POLL_S
         while True:
             try:
                 listeners = await count()

@@ -56,13 +56,15 @@ async def run_self_checks(chain: EvmChain, config: AgentConfig, node: AgentNode)
 async def _run_checks_forever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
     sets = configured_operator_sets(config)
 
-    tables_due_at, is_ticking = 0.0, False
+    tables_due_at = 0.0
+    is_ticking = False
 
     async def look_at_own_tables() -> None:
         nonlocal tables_due_at
         if not is_ticking:
             await chain.check_chain_id()
-        identity, membership = await node.identity_with_keys(), node.membership
+        identity = await node.identity_with_keys()
+        membership = node.membership
         counts_in_all = len(membership.sets) == len(sets) and not any(membership.sets.values())
         if counts_in_all and loop_time() < tables_due_at:
             membership.evaluate(identity)

@@ -51,13 +51,16 @@ class WorkerCheck:
 
     async def watch(self, refusals: Mapping[Reason, int]) -> None:
         """Keep the result current until cancelled. `refusals` is the agent's live count of refusals by reason."""
-        known_hints, polls = 0, 0
+        known_hints = 0
+        polls = 0
         while self.has_workflows or self.has_releases:
             await asyncio.sleep(POLL_INTERVAL_S)
-            hints, polls = sum(refusals.get(reason, 0) for reason in HINTS), polls + 1
+            hints = sum(refusals.get(reason, 0) for reason in HINTS)
+            polls = polls + 1
             is_due = self.has_releases and polls >= POLLS_PER_PROBE
             if is_due or hints != known_hints or self.failure or HOST_STARTS.failure:
-                known_hints, polls = hints, 0
+                known_hints = hints
+                polls = 0
                 await self._probe()
 
     async def check_ready(self) -> None:

@@ -143,7 +143,8 @@ class RemoteSigner:
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Request a signed observation, and verify its slot, operator and signature."""
-        response, slot = self._request(unsigned), unsigned.slot
+        response = self._request(unsigned)
+        slot = unsigned.slot
         if (
             not isinstance(response, Observation)
             or response.slot != slot

@@ -34,7 +34,8 @@ def apply_deferrals(unsigned: UnsignedAttestation, journal: SlotJournal) -> Chai
 
     Raises SignerError(NOT_AHEAD | CONDITION_UNMET) if the signature would break a deferral.
     """
-    slot, earliest = unsigned.slot, unsigned.conflicts_from or unsigned.began
+    slot = unsigned.slot
+    earliest = unsigned.conflicts_from or unsigned.began
     if slot.kind is not ContractKind.PHASE or slot.tick or not is_single_result_round(slot):
         return earliest
     now = unsigned.head_time or journal.last_heartbeat or 0

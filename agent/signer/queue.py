@@ -73,8 +73,10 @@ class SigningQueue:
         self._batch_timer = asyncio.get_running_loop().call_later(delay_s, self._start_batch, signer)
 
     def _start_batch(self, signer: OperatorSigner) -> None:
-        self._batch_timer, self._is_busy = None, True
-        batch, self._waiting = self._waiting, []
+        self._batch_timer = None
+        self._is_busy = True
+        batch = self._waiting
+        self._waiting = []
         work = asyncio.get_running_loop().run_in_executor(None, _run_batch, signer, batch)
         work.add_done_callback(partial(self._resolve_batch, signer, batch))
 

@@ -172,7 +172,8 @@ class Signer:
         resent. Raises SignerError(JOURNAL_UNAVAILABLE).
         """
         self.journal.record_operator_sets({*self._keys.bls, *self._keys.ecdsa}, ChainTime(now + 1))
-        clock, last_clock = self._read_clock(), self.journal.read_heartbeat_clock()
+        clock = self._read_clock()
+        last_clock = self.journal.read_heartbeat_clock()
         local_age_s = 0 if clock is None or last_clock is None else clock.seconds_since(last_clock)
         self._restarted_at = clock
         watermark = compute_startup_watermark(self.journal.last_heartbeat, now, trusted_s, local_age_s)
@@ -210,7 +211,8 @@ class Signer:
         return self.journal.record_observation(Observation(*fields, signed))
 
     def _observation_signer(self, unsigned: UnsignedObservation) -> EcdsaSigner | ObservationKey:
-        keys, operator_set = self._keys, unsigned.operator_set
+        keys = self._keys
+        operator_set = unsigned.operator_set
         if keys.account is not None:
             return keys.account
         if unsigned.set_key is None:
@@ -240,7 +242,8 @@ class Signer:
             KEY_MISSING: The operator has no key for the operator set.
             SIGNER_UNREACHABLE, SIGNER_REFUSED, SIGNER_FALSE: A remote key failed.
         """
-        slot, digest = unsigned.slot, _compute_signing_digest(unsigned)
+        slot = unsigned.slot
+        digest = _compute_signing_digest(unsigned)
         entry = self.journal.attestation(slot)
         if entry is None:
             # Rounds that must share a result use the same lock, so they are signed sequentially.
@@ -262,7 +265,8 @@ class Signer:
 
     def defer(self, deferral: Deferral) -> None:
         """Journal a deferral, unless its scope has one. Raises SignerError(BELOW_WATERMARK | JOURNAL_UNAVAILABLE)."""
-        slot, scope = deferral.slot, scope_of(deferral, deferral.is_speculation)
+        slot = deferral.slot
+        scope = scope_of(deferral, deferral.is_speculation)
         with self._lock_slot(slot), self._lock_speculation(slot, deferral.is_speculation):
             # A deferral is never extended: a backup from before the extension would still sign at the first time.
             promised = self.journal.deferred_until(scope)
@@ -343,7 +347,8 @@ class Signer:
                 raise SignerError(Reason.RESULT_SIGNED, detail)
 
     def _sign(self, digest: Digest, unsigned: UnsignedAttestation) -> Attestation:
-        keys, operator_set = self._keys, unsigned.operator_set
+        keys = self._keys
+        operator_set = unsigned.operator_set
         if unsigned.ecdsa_domain is None:
             signature = _require_key(keys.bls, operator_set, CurveType.BN254).sign(digest).to_bytes()
         else:

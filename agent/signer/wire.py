@@ -184,7 +184,8 @@ PUBLIC_KEY = record_codec(
     operator_set=OPERATOR_SET,
     key=fixed_bytes(ADDRESS_BYTES, G1_BYTES),
 )
-OBSERVATION, ATTESTATION = _unpack_message(Observation), _unpack_message(Attestation)
+OBSERVATION = _unpack_message(Observation)
+ATTESTATION = _unpack_message(Attestation)
 Tables = Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]]
 
 REQUESTS: Tables = {
@@ -348,7 +349,9 @@ def _decode_envelope(data: bytes) -> tuple[str, dict[str, Any]]:
         raise malformed_error(f"The frame is not valid msgpack or exceeds a limit: {error}.") from error
     if not isinstance(envelope, dict):
         raise malformed_error("The frame's envelope is not a msgpack map.")
-    version, kind, body = envelope.get("v"), envelope.get("t"), envelope.get("b")
+    version = envelope.get("v")
+    kind = envelope.get("t")
+    body = envelope.get("b")
     if type(version) is not int or version < 1 or not isinstance(kind, str) or not isinstance(body, dict):
         raise malformed_error("The frame's envelope lacks a valid version (`v`), kind (`t`) or body (`b`).")
     if version > VERSION:

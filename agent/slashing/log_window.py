@@ -91,7 +91,8 @@ class LogWindow(Generic[T]):
             for position in sorted(events)[:-MAX_EVENTS]:
                 self._dropped_block = max(self._dropped_block, position[0])
                 del events[position]
-            self._events, last = events, start - 1
+            self._events = events
+            last = start - 1
             if is_backfill and self._searched is not None and self._is_checkpoint(start, first):
                 await require_logs_of(chain, start)
                 self._searched = range(start, self._searched.stop)

@@ -47,7 +47,8 @@ from hourglass.errors import BusError, ChainError
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
-INTERVAL_S, MIN_INTERVAL_S = 300, 30
+INTERVAL_S = 300
+MIN_INTERVAL_S = 30
 READS_PER_VETO_WINDOW = 10
 """Shortens the interval for a short veto window, such as a rehearsal's."""
 STEP_TIMEOUT_S = 60
@@ -64,7 +65,9 @@ class Accusations:
     """Logs supply the slashes' IDs, and the slasher's latest state says which of them are pending."""
 
     def __init__(self, slasher: Address, key: OperatorSetId, operator: Address) -> None:
-        self._slasher, self._key, self._operator = slasher, key, operator
+        self._slasher = slasher
+        self._key = key
+        self._operator = operator
         topics = (
             load_contract(SLASHER).event_topic("SlashProposed"),
             None,
@@ -94,7 +97,8 @@ class Accusations:
         identifiers = dict.fromkeys(self.proposals.events)
         self._ended = {each: heads for each, heads in self._ended.items() if each in identifiers}
         settled = {each for each, (first, latest) in self._ended.items() if latest - first > REORG_BLOCKS}
-        unsettled, deadlines = [each for each in identifiers if each not in settled], dict[bytes, int]()
+        unsettled = [each for each in identifiers if each not in settled]
+        deadlines = dict[bytes, int]()
         if not unsettled and self.veto_window_s is not None:
             self.deadlines = {}
             return
@@ -120,7 +124,8 @@ async def watch_slashing(
     source: EvmChain, config: ChainConfig, operator: Address, key: OperatorSetId, notices: SlashingNotices
 ) -> None:
     """Keep an operator set's notices current until cancelled. Returns at once on a network without EigenLayer."""
-    watch, time_scale = None, min(1.0, config.poll_interval_s)
+    watch = None
+    time_scale = min(1.0, config.poll_interval_s)
     notices.publish(UNKNOWN, key, {(): 1})
     while True:
         try:
@@ -168,7 +173,10 @@ class SetWatch:
     def __init__(
         self, manager: Address, key: OperatorSetId, operator: Address, notices: SlashingNotices
     ) -> None:
-        self._manager, self._key, self._operator, self._notices = manager, key, operator, notices
+        self._manager = manager
+        self._key = key
+        self._operator = operator
+        self._notices = notices
         self._updates = LogWindow(manager, (SLASHER_UPDATED,), partial(decode_update, key), self._read_state)
         self._slashes = LogWindow(manager, (OPERATOR_SLASHED,), self._decode_own_slash, self._read_state)
         self._states: dict[int, object] = {}
@@ -187,7 +195,8 @@ class SetWatch:
 
     async def read(self, chain: EvmChain) -> None:
         """Publish whatever can be read. Then raise ChainError or TimeoutError if anything could not."""
-        head, failures = await chain.head(), list[Exception]()
+        head = await chain.head()
+        failures = list[Exception]()
 
         async def attempt(step: Callable[..., Awaitable[None]], *arguments: object) -> None:
             # A slasher may be any contract, and its failure must not hide the other findings.
@@ -220,7 +229,8 @@ class SetWatch:
     async def _read_state(self, chain: EvmChain, block: int) -> object:
         """Return the slashers and the number of slashes. Older versions of EigenLayer do not count slashes."""
         if block not in self._states:
-            abi, views = load_contract(MANAGER), ("getSlasher", "getPendingSlasher", "getSlashCount")
+            abi = load_contract(MANAGER)
+            views = ("getSlasher", "getPendingSlasher", "getSlashCount")
             calls = [(self._manager, abi.encode_call(view, self._key)) for view in views]
             words = await chain.call_views(calls, hex(block))
             self._states[block] = words if words[-1] or not await chain.code(self._manager, block) else None

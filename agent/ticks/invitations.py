@@ -27,7 +27,8 @@ class Invitations:
 
     def record(self, request: PhaseRequest, now: float) -> None:
         """Record an aggregator's request for a tick."""
-        attempt, tick = request.slot.at_tick(Tick(0)), request.slot.tick
+        attempt = request.slot.at_tick(Tick(0))
+        tick = request.slot.tick
         if request.paced:
             self.paced_at = now
         invited = tick if request.paced else max(tick + 1, self._latest.get(attempt, 0))
@@ -43,7 +44,8 @@ def next_tick(request: PhaseRequest, snapshot: ChainSnapshot) -> tuple[PhaseRequ
 
     `request` must be a verified request for a tick that is already due.
     """
-    schedule, now = snapshot.schedule, snapshot.tick_time
+    schedule = snapshot.schedule
+    now = snapshot.tick_time
     tick = schedule.tick_at(now)
     if tick >= schedule.tick_count:
         return None

@@ -218,7 +218,8 @@ class KeyedTicks:
 
     def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
         """Return the value to sign for a verified proposal. Raises HandlerError if no key has a value."""
-        view, tick = snapshot.view, proposal.slot.tick
+        view = snapshot.view
+        tick = proposal.slot.tick
         reports = decode_reports(proposal.observations, snapshot.table)
         try:
             tree = reduce_keyed(

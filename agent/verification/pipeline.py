@@ -197,7 +197,8 @@ class SigningPermit(Generic[E]):
     async def observe(self, value: bytes) -> Observation | Rejection:
         """Sign the operator's own observation."""
         assert self._observation is not None, "the message does not call for an observation"
-        slot, snapshot = self._observation.slot, self.snapshot
+        slot = self._observation.slot
+        snapshot = self.snapshot
         assert isinstance(snapshot, ChainSnapshot)
         if slot.tick and not snapshot.is_speculative:
             await self._end_speculation(slot, snapshot, next_tick_time(slot.tick, value, snapshot))
@@ -216,7 +217,8 @@ class SigningPermit(Generic[E]):
         """Return False if the journal may lack a signature for this tick of the series, or for a later one."""
         assert self._attestation is not None, "the message does not call for a result"
         assert isinstance(self.snapshot, ChainSnapshot)
-        slot, view = self._attestation.slot.observation_slot.at_tick(tick), self.snapshot.view
+        slot = self._attestation.slot.observation_slot.at_tick(tick)
+        view = self.snapshot.view
         check = Deferral(slot, view.operator_set, view.started_at, ChainTime(0), is_speculation=False)
         earliest = self.snapshot.schedule.earliest_signing_time(tick)
         return await self._signing.defer(replace(check, conflicts_from=earliest)) is None
@@ -348,7 +350,8 @@ async def _check_tick_signatures(
             ticks: tuple[CertifiedTick, ...] = (message.certified,)
             scope = build_tick_scope(message.slot, phase)
         case SeriesProposal(), ChainSnapshot() as phase:
-            ticks, scope = message.certified, build_tick_scope(message.slot.observation_slot, phase)
+            ticks = message.certified
+            scope = build_tick_scope(message.slot.observation_slot, phase)
         case _:
             return None
     seen = known(scope)
@@ -365,7 +368,9 @@ def _issue_signing_permit(
 
     Depending on the message, the permit allows signing a result, an observation, or nothing.
     """
-    view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
+    view = snapshot.view
+    plan = PLANS[snapshot.view.phase_type]
+    tick = message.slot.tick
     match message:
         case Proposal() | ShortProposal():
             reduced = _unsigned_result(message.slot, snapshot, not plan.ticks)
@@ -396,11 +401,14 @@ def _issue_signing_permit(
 def _unsigned_result(
     slot: Slot, snapshot: ChainSnapshot, can_speculate: bool, inputs_time: int = 0
 ) -> UnsignedAttestation:
-    view, earliest, slot_began = snapshot.view, earliest_slot_time(slot, snapshot), None
+    view = snapshot.view
+    earliest = earliest_slot_time(slot, snapshot)
+    slot_began = None
     began = earliest if slot.tick or snapshot.is_speculative else view.started_at
     if can_speculate and slot.round == 0 and snapshot.speculation_since is not None:
         # Round 0 must not contradict a speculative signature for the same inputs, which may precede the phase.
-        slot_began, began = earliest, snapshot.speculation_since
+        slot_began = earliest
+        began = snapshot.speculation_since
         earliest = ChainTime(min(earliest, max(began, inputs_time)))
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
     return UnsignedAttestation(

@@ -66,7 +66,8 @@ class NodeSigning:
         cached = self._deferrals.get(deferral)
         if cached is not None and loop_time() < cached[0]:
             return cached[1]
-        rejection, recheck_s = None, RECHECK_S
+        rejection = None
+        recheck_s = RECHECK_S
         try:
             await self.queue.submit(self.signer, self.signer.defer, deferral)
         except SignerError as error:

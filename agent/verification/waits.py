@@ -29,7 +29,8 @@ def plan_speculation_deferral(
     slot: ObservationSlot, snapshot: ChainSnapshot, not_before: int
 ) -> Deferral | None:
     """Return the deferral that ends speculation, if the execution has waited long or is known to."""
-    view, since = snapshot.view, snapshot.speculation_since
+    view = snapshot.view
+    since = snapshot.speculation_since
     if since is None or not snapshot.needs_deferral or max(view.as_of, not_before) < since + LONG_WAIT_S:
         return None
     until = ChainTime(since + SPECULATION_PAUSE_S)

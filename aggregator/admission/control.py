@@ -29,7 +29,8 @@ REORDERING_S = 1.0
 """The time by which one message can overtake another in the nodes' queues."""
 BURST_PLACES = 8
 """The number of an owner's open places from which silence more likely means a queue than a lost message."""
-PROBE_INTERVAL_S, MAX_QUEUED_S = 2.0, 30.0
+PROBE_INTERVAL_S = 2.0
+MAX_QUEUED_S = 30.0
 USAGE_HALF_LIFE_S = 5.0
 FORGOTTEN_USAGE = 0.1
 LIGHT_SHARE = 0.75
@@ -321,7 +322,8 @@ class Admission:
         return False
 
     def _grant(self, claim: Claim, share: Share, now: float) -> None:
-        claim.granted_at, claim.others = now, (len(self._open), share.open)
+        claim.granted_at = now
+        claim.others = (len(self._open), share.open)
         self._open[claim] = None
         self._open_new += claim.is_new
         share.open += 1

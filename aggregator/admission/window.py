@@ -75,7 +75,8 @@ class Window:
 
     def adapt(self, queued_s: float | None, running: int, waiting: int, now: float) -> None:
         """End a period, and move the limit toward the size that gives `TARGET_S`."""
-        samples, used = self._samples or self._untimed, max(running, self._used)
+        samples = self._samples or self._untimed
+        used = max(running, self._used)
         self._clear_samples()
         if waiting and self.is_congested:
             self._congested_at = now
@@ -93,7 +94,8 @@ class Window:
         elif running >= MIN_LIMIT and (self.is_congested or self._was_slow or queued_s > SEVERE_S):
             size = min(self.limit, running) if self.is_congested else running
             self.limit = max(MIN_LIMIT, size * factor)
-            self.is_congested, self._congested_at = True, now
+            self.is_congested = True
+            self._congested_at = now
         self._was_slow = is_slow
 
     def relax(self, now: float) -> None:
@@ -104,8 +106,12 @@ class Window:
 
     def reset(self) -> None:
         """Forget the size that earlier work has needed."""
-        self.limit, self._was_slow = INITIAL_LIMIT, False
+        self.limit = INITIAL_LIMIT
+        self._was_slow = False
         self._clear_samples()
 
     def _clear_samples(self) -> None:
-        self._queued_s, self._samples, self._untimed, self._used = inf, 0, 0, 0
+        self._queued_s = inf
+        self._samples = 0
+        self._untimed = 0
+        self._used = 0

@@ -35,7 +35,8 @@ STALL_TIMEOUT_S = 10.0
 """The time after which a subscriber that accepts no data is disconnected."""
 RETRY_MS, BUSY_RETRY_MS = 1_000, 5_000
 """The time after which an `EventSource` reconnects: normally, and if all places were taken."""
-CACHE_LATEST, CACHE_PAST = "public, max-age=0, s-maxage=1", "public, max-age=3600, immutable"
+CACHE_LATEST = "public, max-age=0, s-maxage=1"
+CACHE_PAST = "public, max-age=3600, immutable"
 BY_ID = "/streams/{workflow:0x[0-9a-fA-F]{64}}"
 BY_NAME = "/streams/{creator:0x[0-9a-fA-F]{40}}/{name}"
 TIMESTAMP = re.compile(r"[0-9]{1,12}")
@@ -111,7 +112,8 @@ class StreamReaders:
             asyncio.get_running_loop().call_soon(self._grant, None)
 
     def _grant(self, slice_start: float | None) -> None:
-        loop, now = asyncio.get_running_loop(), time.thread_time()
+        loop = asyncio.get_running_loop()
+        now = time.thread_time()
         if slice_start is not None and now - slice_start >= SLICE_S:
             loop.call_later(now - slice_start, self._grant, None)
             return
@@ -154,7 +156,8 @@ class StreamRoutes:
 
     async def _at(self, request: web.Request) -> web.StreamResponse:
         address, keys = await self._select(request)
-        history, time = self.readers.history, _parse_time("time", request.match_info["time"])
+        history = self.readers.history
+        time = _parse_time("time", request.match_info["time"])
         if (found := history.at(address, time)) is not None:
             return self._respond(found, address, keys, CACHE_PAST)
         if (latest := history.latest(address)) is None:
@@ -219,7 +222,8 @@ class StreamRoutes:
         await self.readers.take_turn()
         if request.transport is None:  # The status API does not cancel the handler of a closed connection.
             raise web.HTTPRequestTimeout
-        path, query = request.match_info, request.query
+        path = request.match_info
+        query = request.query
         try:
             payload = bytes.fromhex(query.get("payload", "").removeprefix("0x"))
         except ValueError as error:

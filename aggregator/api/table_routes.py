@@ -134,7 +134,9 @@ def _parse_table_id(request: web.Request) -> TableId:
     )
     parts = request.match_info
     try:
-        avs, number, timestamp = Address.parse(parts["avs"]), int(parts["number"]), int(parts["timestamp"])
+        avs = Address.parse(parts["avs"])
+        number = int(parts["number"])
+        timestamp = int(parts["timestamp"])
     except ValueError:
         raise invalid from None
     if not (0 <= number <= MAX_UINT32 and 0 < timestamp <= MAX_UINT32):

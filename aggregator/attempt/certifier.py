@@ -137,7 +137,8 @@ def _minimal_quorum(
     responses: SlotResponses, signatures: Mapping[Address, Signature]
 ) -> dict[Address, Signature]:
     """Select signatures in descending order of stake until they form a quorum."""
-    table, chosen = responses.terms.table, dict[Address, Signature]()
+    table = responses.terms.table
+    chosen = dict[Address, Signature]()
     for operator in sorted(signatures, key=lambda address: table.operator(address).weights, reverse=True):
         chosen[operator] = signatures[operator]
         if responses.is_quorum(table.weight_of(chosen.keys())):

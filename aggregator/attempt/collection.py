@@ -109,7 +109,8 @@ class ResponseCollector(SlotResponses):
 
     def publish_stream_value(self, decision: Decision, now: float) -> Effects:
         """Return the effect that publishes a stream's decided tick. A keyed tick waits until its values are known."""
-        recovery, own = self._recovery, self._proposer.proposal
+        recovery = self._recovery
+        own = self._proposer.proposal
         if recovery is None:
             return (PublishStreamValue(decision),)
         proposed = own.observations if isinstance(own, Proposal) and own.slot == decision.slot else ()

@@ -165,7 +165,8 @@ class SlotTimers:
             if self.repeated_at is None and self._first_request_at < now:
                 self.repeated_at = now
             self.sent_at = now
-            self._first_request_at, self._last_request_at = min(self._first_request_at, now), now
+            self._first_request_at = min(self._first_request_at, now)
+            self._last_request_at = now
             self._requested_at = now if self._requested_at is None else self._requested_at
             self.working_since = max(self.working_since, self._first_request_at)
             self.next_request_at = now + self._request_interval_s(now, self.pace.load.min_retry_interval_s)
@@ -194,7 +195,8 @@ class SlotTimers:
         Later responses are ignored, so that slow operators cannot inflate the measured latency.
         """
         if self._requested_at is not None:
-            self._response_latency_s, self._requested_at = now - self._requested_at, None
+            self._response_latency_s = now - self._requested_at
+            self._requested_at = None
 
     def record_wait(self) -> None:
         """Record that the operators had not begun before the latest request, for example for lack of confirmations.
@@ -212,7 +214,9 @@ class SlotTimers:
         The operators may see the condition become true slightly later than this node. The reset ensures that they are
         soon asked again.
         """
-        self.next_request_at, self._condition_backoff, self._last_request_at = now, 1, None
+        self.next_request_at = now
+        self._condition_backoff = 1
+        self._last_request_at = None
 
     def _may_resend(self, now: float) -> bool:
         """Return False while the latest message may be queued. A poll of a condition is no copy, and never waits."""

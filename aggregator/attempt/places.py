@@ -70,7 +70,8 @@ class Places:
 
     def record_proposal(self, proposal: Proposal | SeriesProposal, aggregators: int, now: float) -> None:
         """Start timing the slot's first proposal. Agents hold a backup's proposal for a tick, so it is not timed."""
-        place, slot = self._held.get(proposal.slot.tick), proposal.slot
+        place = self._held.get(proposal.slot.tick)
+        slot = proposal.slot
         is_held = slot.tick and slot.round % max(1, aggregators)
         if place is not None and place.proposed_at is None and not is_held:
             place.proposed_at = now
@@ -90,7 +91,8 @@ class Places:
         place.code_s = max(place.code_s, (message.code_ms or 0) / 1_000)
         if responses.tally.quorum_digest() is None:
             return
-        proposed_at, has_refused = place.proposed_at, message.operator in place.refused
+        proposed_at = place.proposed_at
+        has_refused = message.operator in place.refused
         # Agents of earlier releases do not report their handler's time, which must not pass for a queue.
         is_timed = responses.agreement is AgreementMode.HANDLER and message.code_ms is not None
         if proposed_at is not None:
@@ -107,7 +109,8 @@ class Places:
 
     def record_refusal(self, responses: SlotResponses, message: Refusal, now: float) -> None:
         """Free the slot's place once it waits for handlers, a condition or a failing operator, and not for a queue."""
-        place, table = self._held.get(responses.slot.tick), responses.terms.table
+        place = self._held.get(responses.slot.tick)
+        table = responses.terms.table
         if message.reason_code == Reason.HANDLER_TIMED_OUT.code and responses.is_quorum_unreachable:
             self.lead_s = min(TIMEOUT_LEAD_FACTOR * (now - responses.opened_at), responses.rounds.length_s)
         if place is None or place.is_idle or message.operator not in table.members:

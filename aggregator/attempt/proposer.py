@@ -71,7 +71,8 @@ class Proposer:
 
     def follow_with_full(self) -> Effects:
         """Stop using the short form. If it has been sent, return the effect that publishes the full one, once."""
-        was_short, self._short_until = self._short_until is not None, None
+        was_short = self._short_until is not None
+        self._short_until = None
         return (PublishRequest(self.proposal),) if was_short and self.proposal is not None else ()
 
     def _publish(self, proposal: Proposal | SeriesProposal, at: float) -> Effects:
@@ -107,7 +108,8 @@ class Proposer:
         # Agents of earlier releases sign the first proposal that arrives, so a backup must not race the leader.
         if self._leader_rounds.is_tick_backup and not responses.timers.is_proposer_late(now):
             return ()
-        current, timers = responses.current_round(now, clock), responses.timers
+        current = responses.current_round(now, clock)
+        timers = responses.timers
         is_due = self._leader_rounds.has_unexamined_round(current)
         if self._proposed_at is not None and not timers.may_propose_again(self._proposed_at, now, is_due):
             return ()
@@ -182,7 +184,8 @@ def _is_round_used(responses: SlotResponses, round: Round) -> bool:
 
     The sender may have been this node, before a restart.
     """
-    total, threshold = responses.terms.table.total_weights[0], responses.terms.phase.consensus_threshold
+    total = responses.terms.table.total_weights[0]
+    threshold = responses.terms.phase.consensus_threshold
     # Byzantine stake is assumed to be below both the threshold and its complement.
     byzantine_bps = min(threshold, FULL_BASIS_POINTS - threshold)
     stakes = (
@@ -208,7 +211,8 @@ def should_wait_for_keys(
 
     Without a tolerance, a key counts only if half of a quorum has reported it, so that invented keys cause no wait.
     """
-    table, threshold = terms.table, terms.phase.consensus_threshold
+    table = terms.table
+    threshold = terms.phase.consensus_threshold
     reports = decode_reports(observations, table)
     if (tolerance := key_tolerance_of(terms.phase)) is not None:
         return could_gain_key(reports, table, threshold, tolerance, awaited)
@@ -229,7 +233,8 @@ def _find_common_observations(responses: SlotResponses) -> tuple[SignedObservati
     A short proposal's size does not grow with the set, but an agent signs it only if it made the same observation. The
     short form is therefore chosen only if that costs no signature that a full proposal would get.
     """
-    phase, table = responses.terms.phase, responses.terms.table
+    phase = responses.terms.phase
+    table = responses.terms.table
     if not allows_short_proposal(phase) or _could_lose_signer(responses):
         return ()
     observers: dict[bytes, list[Address]] = defaultdict(list)
@@ -247,7 +252,8 @@ def _find_common_observations(responses: SlotResponses) -> tuple[SignedObservati
 
 def _could_lose_signer(responses: SlotResponses) -> bool:
     """Return True if a running operator is known or likely to need the full proposal."""
-    presence, tick = responses.presence, responses.slot.tick
+    presence = responses.presence
+    tick = responses.slot.tick
     absent = set[Address]()
     if presence is not None:
         absent = presence.observers.absent_at(tick) & presence.signers.absent_at(tick)

@@ -22,7 +22,8 @@ def is_quorum_failing(session: PhaseSession, answers: ResponseTimes, opened_at: 
 
     The times are event loop times.
     """
-    terms, collector = session.terms, session.latest_collector
+    terms = session.terms
+    collector = session.latest_collector
     if collector is None or collector.decision is not None or session.decision is not None:
         return False
     if terms.is_speculative or terms.started.waiting or terms.phase.is_stream:
@@ -57,7 +58,8 @@ def lacks_waiting_quorum(session: PhaseSession, answers: ResponseTimes, opened_a
 
     An operator cannot sign if its journal does not cover the attempt, or if it is silent while others still respond.
     """
-    table, collector = session.terms.table, session.latest_collector
+    table = session.terms.table
+    collector = session.latest_collector
     if collector is None:
         return False
     heard_at = max((at for _, at in answers.latest.values()), default=opened_at)

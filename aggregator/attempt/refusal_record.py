@@ -69,7 +69,8 @@ class RefusalRecord:
 
     def add(self, refusal: Refusal, now: float, fresh_since: float) -> None:
         """Record a refusal."""
-        reason, outage = reason_by_code(refusal.reason_code) or Reason.UNKNOWN_MESSAGE, refusal.outage
+        reason = reason_by_code(refusal.reason_code) or Reason.UNKNOWN_MESSAGE
+        outage = refusal.outage
         if reason in LATE:
             return
         continued = Reason.STILL_WORKING if reason is Reason.HANDLER_TIMED_OUT else reason
@@ -87,7 +88,8 @@ class RefusalRecord:
             self._has_failed |= reason in FAILURES
         self._is_failure_lasting |= outage is None and reason in FAILURES and refusal.step != CONDITION_STEP
         if reason in UNMET and not self._is_failure_lasting:
-            self._has_failed, self._first_timeout = False, None
+            self._has_failed = False
+            self._first_timeout = None
 
     def is_failure(self, deadline: float, duration_s: float, fresh_since: float) -> bool:
         """Return True if the handler has given up, or has failed or was too slow while all servers were available."""

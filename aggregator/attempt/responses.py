@@ -117,7 +117,8 @@ class SlotResponses:
 
     def add_observation(self, message: Observation) -> Effects:
         """Validate and record an operator's observation."""
-        terms, observation = self.terms, message.observation
+        terms = self.terms
+        observation = message.observation
         operator = observation.operator
         slot = self.slot.at_tick(SPECULATIVE_OBSERVATION_TICK) if terms.is_speculative else self.slot
         if message.slot != slot and message.slot.at_tick(self.slot.tick) == self.slot:
@@ -148,7 +149,8 @@ class SlotResponses:
         elif (message.revision or 0) < SET_KEY_REVISION:
             self._outdated.add(operator)
         self._record_revision(operator, message.revision or 0)
-        self.observations[operator], self._chosen = observation, None
+        self.observations[operator] = observation
+        self._chosen = None
         self.rejections.pop(operator, None)
         return ()
 
@@ -162,7 +164,9 @@ class SlotResponses:
 
     def add_attestation(self, message: Attestation, now: float, clock: float) -> Effects:
         """Validate an operator's attestation, add it to the tally, and check it for equivocation."""
-        operator, slot, result = message.operator, message.slot, message.result
+        operator = message.operator
+        slot = message.slot
+        result = message.result
         if (slot.round >= FIRST_SPECULATIVE_ROUND) != self.terms.is_speculative:
             return ()  # The message belongs to the phase's other session (speculative or regular).
         if (
@@ -232,7 +236,8 @@ class SlotResponses:
 
         The signer is not checked here.
         """
-        slot, result = message.slot, message.result
+        slot = message.slot
+        result = message.result
         reason = self._find_context_mismatch(slot.observation_slot, message.operator_set, message.inputs_hash)
         if reason is None and message.reference_timestamp != self.terms.started.reference_timestamp:
             reason = Reason.WRONG_REFERENCE_TIMESTAMP
@@ -249,7 +254,8 @@ class SlotResponses:
 
         The two signatures count as evidence only after the session driver has verified both.
         """
-        table, operator = self.terms.table, message.operator
+        table = self.terms.table
+        operator = message.operator
         other = self.tally.find_conflict(operator, digest, message.slot.round)
         if other is None or self._accusation_counts[operator] >= MAX_ACCUSATIONS:
             return ()
@@ -413,7 +419,8 @@ class SlotResponses:
     @property
     def has_given_up(self) -> bool:
         """True if `PermanentError` alone makes a quorum impossible."""
-        table, given_up = self.terms.table, self.given_up_operators
+        table = self.terms.table
+        given_up = self.given_up_operators
         return bool(given_up) and not self.is_quorum(table.weight_of(table.members - given_up))
 
     @property

@@ -37,7 +37,8 @@ class LeaderRounds:
     @property
     def is_tick_backup(self) -> bool:
         """True if the slot is a tick whose first round another aggregator leads."""
-        terms, slot = self.terms, self.slot
+        terms = self.terms
+        slot = self.slot
         return bool(slot.tick and terms.aggregators) and terms.me != round_leader(
             terms.aggregators, slot.execution_id, slot.phase_index, Round(0), slot.tick
         )
@@ -60,7 +61,8 @@ class LeaderRounds:
         The returned round may already have ended. When blocks are longer than rounds, one new block skips several
         rounds. If ended rounds were ignored, this node might never get to propose.
         """
-        terms, first = self.terms, self._next
+        terms = self.terms
+        first = self._next
         if first is None:
             # A node that first saw the slot late skips past rounds: it may have proposed in them before a restart.
             first = Round(0) if terms.delay_s else current

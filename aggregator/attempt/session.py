@@ -455,7 +455,8 @@ class PhaseSession:
         return effects + self._schedule_wakeup(now, min((next_tick_at, *wakes)))
 
     def _open_collectors(self, now: float, series: ProposedSeries | None) -> None:
-        terms, started_at = self.terms, self.terms.started_at
+        terms = self.terms
+        started_at = self.terms.started_at
         if self.gate is None:
             agreement = AgreementMode.OBSERVATIONS if terms.plan.observes else AgreementMode.HANDLER
             self._open_collector(WHOLE_PHASE, agreement, RoundSchedule(started_at, terms.duration_s), now)
@@ -534,7 +535,8 @@ class PhaseSession:
         if now < self._submit_at:
             return self._schedule_wakeup(now, self._submit_at)
         self._submit_at = None
-        is_contested, self._was_submitted = self._may_have_competing_submission(now), True
+        is_contested = self._may_have_competing_submission(now)
+        self._was_submitted = True
         return (Submit(decision.slot.round, decision.result, decision.certificate, is_contested),)
 
     def _may_have_competing_submission(self, now: float) -> bool:
@@ -635,7 +637,8 @@ class PhaseSession:
         These are normally all members. A speculative attempt excludes the members that cannot run the phase
         speculatively. An attempt without a result excludes the members whose handlers gave up.
         """
-        latest, members = self.latest_collector, self.terms.table.members
+        latest = self.latest_collector
+        members = self.terms.table.members
         if latest is not None and latest.decision is None:
             members -= latest.given_up_operators
         if latest is None or not self.terms.is_speculative:
@@ -693,7 +696,8 @@ class PhaseSession:
         return self.terms.leader_turn_s(self.pace, self.terms.started.deadline - self._chain_time)
 
     def _rotation_position(self) -> int:
-        terms, slot = self.terms, self.terms.slot
+        terms = self.terms
+        slot = self.terms.slot
         if terms.is_speculative:
             return 0  # The node that certified the preceding phases submits the speculative ones too.
         return len(preceding_aggregators(terms.me, terms.aggregators, slot.execution_id, slot.phase_index))

@@ -27,7 +27,9 @@ def build_attempt_status(
     `ticks` is the precomputed output of `iter_tick_statuses`, if available. `is_over` is True once the attempt has
     closed on-chain.
     """
-    terms, latest, decision = session.terms, session.latest_collector, session.decision
+    terms = session.terms
+    latest = session.latest_collector
+    decision = session.decision
     signed = _digests_by_operator(latest)
     return {
         "execution": "0x" + terms.slot.execution_id.hex(),
@@ -82,15 +84,14 @@ def iter_tick_statuses(session: PhaseSession) -> Iterator[TickStatus]:
     ticking = session.tick_tracker
     if ticking is None:
         return
-    terms, schedule = ticking.terms, ticking.schedule
+    terms = ticking.terms
+    schedule = ticking.schedule
     size = len(terms.table.operators)
     # Ticks that were still open at the deadline count as missed.
     cut_short = set(session.collections) - {WHOLE_PHASE} if session.is_past_deadline else set()
     for tick in sorted({*ticking.certified, *ticking.abandoned, *cut_short}):
-        certified, answers = (
-            ticking.certified.get(Tick(tick)),
-            _tick_responses_status(session.tick_responses(Tick(tick))),
-        )
+        certified = ticking.certified.get(Tick(tick))
+        answers = _tick_responses_status(session.tick_responses(Tick(tick)))
         if certified is None:
             yield {"tick": tick, "due": schedule.due_time(tick), "missed": True, "answers": answers}
             continue

@@ -119,7 +119,8 @@ class StreamMonitor:
     @classmethod
     def for_session(cls, session: PhaseSession, now: float) -> "StreamMonitor | None":
         """Return a monitor, or None unless the session runs a stream."""
-        terms, ticks = session.terms, session.tick_tracker
+        terms = session.terms
+        ticks = session.tick_tracker
         if ticks is None or not terms.phase.is_stream or terms.is_declined or terms.started.waiting:
             return None
         return cls(session, ticks.schedule, now)
@@ -135,7 +136,8 @@ class StreamMonitor:
                     if collector and collector.observations.get(message.operator) is message.observation:
                         known = self._operators[message.operator]
                         known.observed_at = self._heard_at = now
-                        known.observation, known.dropped = message.observation.value, message.dropped
+                        known.observation = message.observation.value
+                        known.dropped = message.dropped
                 case AttestationReceived(message) if message.operator in self._operators:
                     self._operators[message.operator].unsigned = 0
                     self._operators[message.operator].has_signed = True
@@ -157,9 +159,12 @@ class StreamMonitor:
 
     def health(self, loop_time: float) -> StreamHealth | None:
         """Return the stream's health, or None once nothing depends on further values."""
-        session, gate = self.session, self.session.gate
+        session = self.session
+        gate = self.session.gate
         assert gate is not None
-        ticks, now, silent_s = gate.ticks, self._read_clock(loop_time), loop_time - self._value_loop_time
+        ticks = gate.ticks
+        now = self._read_clock(loop_time)
+        silent_s = loop_time - self._value_loop_time
         is_over = WHOLE_PHASE in session.collections or self._tick >= self.schedule.tick_count
         if self.schedule.until:
             # An alarm must reach the chain. If it expires first, the stream ticks again.
@@ -214,12 +219,14 @@ class StreamMonitor:
         return (loop_time if self._paused_at is None else self._paused_at) - self._paused_s
 
     def _pause_or_resume(self, loop_time: float) -> None:
-        gate, collectors = self.session.gate, self.session.collections.values()
+        gate = self.session.gate
+        collectors = self.session.collections.values()
         is_held = gate is not None and (gate.is_waiting or gate.is_paced(loop_time))
         if is_held and all(collector.decision is not None for collector in collectors):
             self._paused_at = self._paused_at or loop_time
         elif self._paused_at is not None:
-            self._paused_s, self._paused_at = self._paused_s + loop_time - self._paused_at, None
+            self._paused_s = self._paused_s + loop_time - self._paused_at
+            self._paused_at = None
 
     @property
     def _grace_s(self) -> int:
@@ -231,8 +238,10 @@ class StreamMonitor:
         return self.schedule.interval_s + self._grace_s
 
     def _record_value(self, decision: Decision, keys: KeyList | None, now: float) -> None:
-        previous, self._tick = self._tick, decision.slot.tick
-        self._signers, self._value_at = decision.signers, now
+        previous = self._tick
+        self._tick = decision.slot.tick
+        self._signers = decision.signers
+        self._value_at = now
         # After a restart, the bus replays values whose attestations this node cannot have received.
         if self.schedule.due_time(self._tick) >= self.session.chain_time - (now - self.opened_at):
             for known in self._operators.values():
@@ -249,7 +258,8 @@ class StreamMonitor:
         self._heard_at = now
         is_explained = known.problem not in VAGUE_REASONS and now - known.problem_at <= self._limit_s
         if reason not in VAGUE_REASONS or not is_explained:
-            known.problem, known.problem_at = reason, now
+            known.problem = reason
+            known.problem_at = now
 
     def _record_empty_tick(self, operator: Address, now: float) -> None:
         if self.schedule.format is not StreamFormat.KEYED or operator not in self._operators:
@@ -286,7 +296,8 @@ class StreamMonitor:
         return bool(joining) and self._stake_bps(joining) >= self.session.terms.phase.consensus_threshold
 
     def _absence(self, operator: Address, now: float) -> AbsentOperator | None:
-        known, interval_s = self._operators[operator], self.schedule.interval_s
+        known = self._operators[operator]
+        interval_s = self.schedule.interval_s
         if not known.has_signed and self._may_be_joining(known, now):
             return None
         # If all operators fall silent together, the cause is more likely this node's bus or chain connection.
@@ -320,7 +331,8 @@ class StreamMonitor:
         return stakes.most_common(1)[0][0]
 
     def _record_keys(self, keys: KeyList, previous_tick: int, now: float) -> None:
-        before, self._keys = self._keys, keys
+        before = self._keys
+        self._keys = keys
         oldest = self._tick - max(2, FORGET_KEY_S // self.schedule.interval_s)
         self._missing = {
             id: key
@@ -344,7 +356,8 @@ class StreamMonitor:
 
         Byzantine operators hold less than that, so they cannot raise an alert with invented keys.
         """
-        lists, threshold = self._key_lists(now), self.session.terms.phase.consensus_threshold
+        lists = self._key_lists(now)
+        threshold = self.session.terms.phase.consensus_threshold
         lists.pop(certified, None)
 
         @cache
@@ -397,7 +410,8 @@ class StreamMonitor:
             "not_reported_by": others[:MAX_LISTED],
             "not_reported_count": len(others),
         }
-        table, phase = self.session.terms.table, self.session.terms.phase
+        table = self.session.terms.table
+        phase = self.session.terms.phase
         tolerance = key_tolerance_of(phase)
         if tolerance and (dispute := find_dispute(reports, table, phase.consensus_threshold, tolerance, id)):
             described["dispute"] = {

@@ -73,14 +73,16 @@ class TickGate:
 
     def set_clock(self, tick_time: float, now: float) -> None:
         """Record a reading of the tick clock."""
-        self._clock_offset, self._clock_read_at = tick_time - now, now
+        self._clock_offset = tick_time - now
+        self._clock_read_at = now
         self._first_tick = self._first_tick or self.ticks.schedule.tick_at(tick_time)
 
     def skip_ended(self, opened: Container[Tick], tick_time: float, now: float) -> None:
         """Abandon the ticks that have ended without a place, and the earlier ticks for which there is no room."""
         if self._is_clock_stale(now):
             return
-        ticks, admission = self.ticks, self.places.admission
+        ticks = self.ticks
+        admission = self.places.admission
         current = ticks.schedule.tick_at(tick_time)
         is_running = not ticks.is_window_closed(current, tick_time)
         if self.is_waiting:
@@ -150,7 +152,8 @@ class TickGate:
         if self.try_admit(tick, now):
             return True
         if self._waiting is None:
-            self._waiting, self._waits_from = self._new_claim(), tick
+            self._waiting = self._new_claim()
+            self._waits_from = tick
             self.places.admission.enqueue(self._waiting, now)
         if self._waiting.granted_at is None:
             return False
@@ -175,8 +178,10 @@ class TickGate:
         return Claim(terms.owner, urgency, terms.workflow_name, is_new, self.on_granted, self._is_ready)
 
     def _is_ready(self, now: float) -> bool:
-        tick_time, schedule = now + self._clock_offset, self.ticks.schedule
-        tick, lead_s = schedule.tick_at(tick_time), self.places.lead_s
+        tick_time = now + self._clock_offset
+        schedule = self.ticks.schedule
+        tick = schedule.tick_at(tick_time)
+        lead_s = self.places.lead_s
         # Agents stop a handler when its tick ends, so a slow one waits for the next tick rather than start late.
         is_late = tick_time > max(schedule.due_time(tick) + START_S, schedule.close_time(tick) - lead_s)
         has_ended = tick_time >= schedule.last_window_end  # The stream must wake to finish.

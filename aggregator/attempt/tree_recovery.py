@@ -34,8 +34,10 @@ class TreeRecovery:
 
     def try_observations(self, observations: Iterable[SignedObservation], decision: Decision) -> bool:
         """Reduce the observations. Return True if they produce the certified root."""
-        table, threshold = self.terms.table, self.terms.phase.consensus_threshold
-        reports, tolerance = decode_reports(observations, table), key_tolerance_of(self.terms.phase)
+        table = self.terms.table
+        threshold = self.terms.phase.consensus_threshold
+        reports = decode_reports(observations, table)
+        tolerance = key_tolerance_of(self.terms.phase)
         with suppress(ValueError):
             return self._accept(reduce_keyed(reports, table, threshold, tolerance), decision)
         return False

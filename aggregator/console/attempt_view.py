@@ -168,12 +168,14 @@ def _tick_view(
 
 def highlight_difference(value: DecodedResult, reference: DecodedResult) -> tuple[TextSegment, ...]:
     """Split a value's text into segments, marking the one that differs from `reference`."""
-    text, reference_text = value.full_text, reference.full_text
+    text = value.full_text
+    reference_text = reference.full_text
     if text == reference_text:
         return (TextSegment(value.text, False),)
     before = common_prefix_length(text, reference_text)
     end = len(text) - common_prefix_length(text[before:][::-1], reference_text[before:][::-1])
-    head, tail = text[:before], text[end:]
+    head = text[:before]
+    tail = text[end:]
     if len(text) > MAX_FULL_VALUE_CHARS:
         head = head if len(head) <= DIFF_CONTEXT_CHARS else "…" + head[-DIFF_CONTEXT_CHARS:]
         tail = truncate(tail, DIFF_CONTEXT_CHARS)

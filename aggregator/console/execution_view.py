@@ -182,7 +182,8 @@ def execution_page(
     )
 
     def phase(index: PhaseIndex, shown: DisplayState) -> PhaseSection:
-        state, completed = execution.phase(index), execution.phase(index).completed
+        state = execution.phase(index)
+        completed = execution.phase(index).completed
         phase_attempts = [attempt for attempt in remembered if attempt.status["phase"] == index]
         planned = definition.phases[index] if definition else None
         reported_name = phase_attempts[0].status["name"] if phase_attempts else f"phase {index}"
@@ -258,7 +259,8 @@ def phase_states(
 def _phase_state(gate: Gate, as_of: ChainTime, codes: Sequence[str]) -> DisplayState:
     if gate.is_missed(codes):
         return MISSED
-    status, planned = gate.execution.status_of(gate.index, as_of), gate.definition.phases[gate.index]
+    status = gate.execution.status_of(gate.index, as_of)
+    planned = gate.definition.phases[gate.index]
     if status is PhaseStatus.ACTIVE and not planned.dependencies and watches_present(planned):
         return WATCHING
     completed = gate.execution.phase(gate.index).completed

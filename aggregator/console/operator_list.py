@@ -96,13 +96,17 @@ def _recent_signed_attempts(closed: Sequence[SessionDriver]) -> Sequence[Session
 
 
 def _add_attempt_to_summaries(attempt: SessionDriver, rows: Mapping[Address, OperatorSummary]) -> None:
-    session, terms = attempt.session, attempt.session.terms
-    latest, signers, asked_at = session.latest_collector, session.signers(), attempt.steps.at.get(Step.ASKED)
+    session = attempt.session
+    terms = attempt.session.terms
+    latest = session.latest_collector
+    signers = session.signers()
+    asked_at = attempt.steps.at.get(Step.ASKED)
     # Measure only the first tick, since later ticks are not due at the time of the first request.
     first_tick = Tick(1) if terms.plan.ticks else WHOLE_PHASE
     phase_label = f"{terms.phase.name}, 0x{terms.slot.execution_id.hex()[:4]}…"
     for operator in session.expected_signers():
-        row, reason = rows[operator], None if latest is None else latest.rejections.get(operator)
+        row = rows[operator]
+        reason = None if latest is None else latest.rejections.get(operator)
         row.sets.add(str(terms.operator_set.number))
         row.standings.append((_participation_outcome(operator in signers, reason), phase_label))
         if reason is not None:

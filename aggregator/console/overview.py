@@ -88,11 +88,14 @@ def build_gantt_chart(
     `as_of` is the execution's end time or the current time. `remembered` holds the attempts' status API data. `icons`
     holds each phase's current icon, which is used for attempts that are open or completed.
     """
-    found, spans = reconstruct_attempts(starmap(_BlockEvent, events)), []
+    found = reconstruct_attempts(starmap(_BlockEvent, events))
+    spans = []
     for attempt in found:
-        index, last = attempt.started.phase_index, attempt.last
+        index = attempt.started.phase_index
+        last = attempt.last
         if attempt.first.block in times:
-            start, end = times[attempt.first.block], as_of if last is None else times.get(last.block, as_of)
+            start = times[attempt.first.block]
+            end = as_of if last is None else times.get(last.block, as_of)
             icon = icons[index] if last is None else END_EVENT_ICONS.get(type(last.event), icons[index])
             spans.append(_Span(index, attempt.started.attempt, start, end, icon))
     ended = {(span.phase, span.attempt): span.icon for span in spans}
@@ -110,10 +113,12 @@ def build_gantt_chart(
             for status in remembered
             for slot in [(status["phase"], status["attempt"])]
         ]
-    began, length_s = min((span.start for span in spans), default=0.0), _total_duration(spans)
+    began = min((span.start for span in spans), default=0.0)
+    length_s = _total_duration(spans)
     bars: dict[int, list[Bar]] = {}
     for span in spans:
-        took, after = format_seconds(span.end - span.start), format_seconds(span.start - began)
+        took = format_seconds(span.end - span.start)
+        after = format_seconds(span.start - began)
         tooltip = f"attempt {span.attempt}: took {took}, started at +{after}"
         total_s = length_s or 1.0
         bar = Bar((span.start - began) / total_s, (span.end - span.start) / total_s, span.icon, tooltip)

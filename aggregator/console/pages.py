@@ -127,8 +127,10 @@ class Pages:
         )
         authored = await self.data.node.workflow_names([each.workflow_id for each in found.executions])
         listed = {execution.execution_id for execution in found.executions}
-        failing, deliveries = self.data.node.failing_quorums(listed), self.data.node.delivery_notes(listed)
-        codes, rows = self.data.node.problem_codes(listed), []
+        failing = self.data.node.failing_quorums(listed)
+        deliveries = self.data.node.delivery_notes(listed)
+        codes = self.data.node.problem_codes(listed)
+        rows = []
         for execution, execution_events in zip(found.executions, events, strict=True):
             began, ended = execution_time_span(execution_events, times)
             definition = definitions.get(execution.workflow_id)
@@ -136,7 +138,8 @@ class Pages:
             phases = phase_states(execution, definition, as_of, codes.get(execution.execution_id, {}))
             state = execution_display_state(execution, phases, execution.execution_id in failing)
             notes = deliveries.get(execution.execution_id, ())
-            own, event = authored[execution.workflow_id], decode_event_payload(execution.payload)
+            own = authored[execution.workflow_id]
+            event = decode_event_payload(execution.payload)
             rows.append(
                 {
                     "id": "0x" + execution.execution_id.hex(),
@@ -204,7 +207,8 @@ class Pages:
         events = tuple(history.events[execution_id])
         times = await self.data.block_timestamps(block for block, _ in events)
         workflow = execution.workflow_id
-        name, definition = history.names.get(workflow, "unnamed"), definitions.get(workflow)
+        name = history.names.get(workflow, "unnamed")
+        definition = definitions.get(workflow)
         view = execution_page(
             execution,
             events,

@@ -165,7 +165,8 @@ def build_chart(
         elif number is not None and operator in signed[number]:
             signed[number][operator] = x
         if operator in marks:
-            text, is_waiting = _describe_response(response, number, began), response["about"] in WAITING_CODES
+            text = _describe_response(response, number, began)
+            is_waiting = response["about"] in WAITING_CODES
             marks[operator].insert(0, ResponseMark(x, kind, number, text, is_waiting))
     rows = tuple(
         _operator_row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]), planned)
@@ -220,7 +221,8 @@ def _operator_row(
     planned: PhaseDefinition | None,
 ) -> OperatorRow:
     answer = counted.answers.by_operator[operator]
-    problem, observed = answer.problem, answer.observed
+    problem = answer.problem
+    observed = answer.observed
     reason = None if problem is None else problem.reason
     return OperatorRow(
         str(operator),

@@ -135,8 +135,10 @@ def _phase_results(name: str, outcomes: Sequence[Outcome]) -> PhaseResults:
     numbers = [(result.number, result.value) for result in decoded if result.number is not None]
     if len(numbers) < 2 or 2 * len(numbers) <= len(decoded):
         return PhaseResults(name, tuple(outcomes), ())
-    (lowest, lowest_text), (highest, highest_text) = min(numbers), max(numbers)
-    first, length = outcomes[0].block, max(1, outcomes[-1].block - outcomes[0].block)
+    (lowest, lowest_text) = min(numbers)
+    (highest, highest_text) = max(numbers)
+    first = outcomes[0].block
+    length = max(1, outcomes[-1].block - outcomes[0].block)
     marks = tuple(
         Mark((outcome.block - first) / length, _relative_y_position(outcome, lowest, highest), outcome)
         for outcome in outcomes

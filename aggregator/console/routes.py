@@ -58,10 +58,13 @@ class Console:
         extension_pages: Sequence[ConsolePage] = (),
         sections: Sequence[ConsoleSection] = (),
     ) -> None:
-        self._data, self._names = data, OperatorNames(config.names)
-        self._extension_pages, self._sections = extension_pages, sections
+        self._data = data
+        self._names = OperatorNames(config.names)
+        self._extension_pages = extension_pages
+        self._sections = sections
         self._access = ConsoleAccess.read(config.token_file)
-        self._request_lock, self._loading_lock = asyncio.Lock(), asyncio.Lock()
+        self._request_lock = asyncio.Lock()
+        self._loading_lock = asyncio.Lock()
         self._pages: Pages | None = None
 
     async def _get_pages(self) -> "Pages":
@@ -202,7 +205,8 @@ class Console:
             form = await request.post()
         except (ValueError, LookupError) as error:
             raise web.HTTPBadRequest(text="The request body is not a valid form.") from error
-        token, redirect_to = str(form.get("token", "")), str(form.get("to", HOME))
+        token = str(form.get("token", ""))
+        redirect_to = str(form.get("to", HOME))
         redirect_to = redirect_to if REDIRECT_PATTERN.fullmatch(redirect_to) else HOME
         if not self._access.is_valid_token(token):
             return await self._notice(401, "login.html", to=redirect_to, wrong=True)

@@ -110,7 +110,9 @@ class RoundConflicts:
 
     def add(self, attestation: Attestation, terms: AttemptContext) -> None:
         """Compare an unverified attestation with the operator's earlier ones. `terms` describes its phase attempt."""
-        operator, table, slot = attestation.operator, terms.table, attestation.slot
+        operator = attestation.operator
+        table = terms.table
+        slot = attestation.slot
         if (
             not is_single_result_round(slot)
             or attestation.operator_set != terms.operator_set

@@ -62,7 +62,8 @@ class AccountBalance:
 
         Agents reject proposals from an aggregator that is not allowlisted.
         """
-        me, listed = self.sender.account.address, await self._read_or_none(self.chain.aggregators())
+        me = self.sender.account.address
+        listed = await self._read_or_none(self.chain.aggregators())
         if listed is not None and me not in listed:
             raise ChainError(
                 Reason.AGGREGATOR_UNLISTED,

@@ -36,7 +36,8 @@ COVER_TTL_S = 0.5
 """Seconds for which the results of one execution share a read, so that they stay in one batch."""
 NEARBY_BLOCKS = 4
 """The distance at which a base fee still stands for that of a start. It changes by up to 12.5 % per block."""
-MAX_BASE_FEES, MAX_EXECUTIONS = 256, 10_000
+MAX_BASE_FEES = 256
+MAX_EXECUTIONS = 10_000
 ASSUMED_MEMBERS = 100
 """The size of an ECDSA operator set, for the upper bound of a result's gas."""
 HELD_TTL_S = 30.0
@@ -155,7 +156,8 @@ class GasCover:
 
     async def _require_cover(self, call: CoveredCall, cover: PayableGas, most_gas: int, price: int) -> int:
         """Return the call's simulated gas. Raises ChainError(BALANCE_SPENT) if the cover is too small for it."""
-        now, held = loop_time(), self._held.get(_key_of(call))
+        now = loop_time()
+        held = self._held.get(_key_of(call))
         try:
             gas = (
                 held.gas if held else await self.sender.chain.estimate_gas(call, self.sender.account.address)

@@ -53,7 +53,9 @@ Inputs = tuple[bytes, tuple[tuple[PhaseIndex, bytes | None], ...], bytes | None]
 AttemptStart = tuple[ChainTime, tuple[Address, ...]]
 READ_INTERVAL_S = 0.1
 """Pause after each read. It limits what false hints cost, together with the end of the backfill."""
-MAX_OPERATORS, MAX_HINTS_PER_OPERATOR, MAX_CHECKED = 1_024, 64, 4_096
+MAX_OPERATORS = 1_024
+MAX_HINTS_PER_OPERATOR = 64
+MAX_CHECKED = 4_096
 REFILL_INTERVAL_S = 5.0
 """Pause before more of the bus's hints are queued. Checking a full queue takes longer."""
 
@@ -291,7 +293,8 @@ class PhaseSource:
         else:
             workflow = await self.workflow(execution.workflow_id)
             dependencies = workflow.definition.phases[started.phase_index].dependencies
-            payload, results = execution.payload, execution.results(dependencies)
+            payload = execution.payload
+            results = execution.results(dependencies)
             trigger_data = execution.phase(started.phase_index).trigger_data
         self.causes.prefetch(started.execution_id)
         table = table or await self.chain.operator_table(started.operator_set, started.reference_timestamp)
@@ -371,7 +374,8 @@ class PhaseSource:
         execution = await self.chain.execution(started.execution_id)
         if execution is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION, "The RPC endpoint does not have this execution.")
-        workflow, index = await self.workflow(execution.workflow_id), started.phase_index
+        workflow = await self.workflow(execution.workflow_id)
+        index = started.phase_index
         results = await dependency_results(self.chain, execution, workflow.definition, index)
         trigger_data = self.history.trigger_data(started.execution_id, index)
         if inputs_hash(execution.payload, results, trigger_data) != started.inputs_hash:

@@ -37,7 +37,8 @@ class TaskSource:
 
         Tasks that are still open in the mailbox are kept, so that their sessions continue.
         """
-        before, self.book = self.book.tasks_without_result, TaskIndex(has_full_history=False)
+        before = self.book.tasks_without_result
+        self.book = TaskIndex(has_full_history=False)
         for task in before:
             try:
                 view = await self.mailbox.task(task.task_hash)
@@ -129,7 +130,8 @@ class TaskResultSender:
         """
         if not isinstance(call, SubmitTaskResult) or not isinstance(call.certificate, Certificate):
             return await self.send_call(call)
-        certificate, absent = call.certificate, call.certificate.non_signer_indices
+        certificate = call.certificate
+        absent = call.certificate.non_signer_indices
         stored = await self._stored_non_signers(call, certificate) if absent else absent
         try:
             return await self.send_call(replace(call, certificate=certificate.without_stored_proofs(stored)))

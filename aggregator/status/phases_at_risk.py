@@ -77,7 +77,8 @@ def open_phase_metrics(
 
 
 def _is_at_risk(attempt: SessionDriver, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
-    session, terms = attempt.session, attempt.session.terms
+    session = attempt.session
+    terms = attempt.session.terms
     # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
     if terms.plan.ticks or terms.is_speculative or session.decision is not None:
         return False

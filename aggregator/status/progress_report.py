@@ -62,7 +62,8 @@ def build_progress(
     delayed = phases.delayed_attempts()
     for slot in (slot for slot in delayed if slot.execution_id in executions):
         shed = PhaseProblem(reason=Reason.WORK_SHED.code, detail=f"An overload delays it. {delayed[slot]}")
-        label, phase = "0x" + slot.execution_id.hex(), slot.phase_index
+        label = "0x" + slot.execution_id.hex()
+        phase = slot.phase_index
         reports.append({"execution": label, "phase": phase, "checked_s_ago": None, "problems": [shed]})
     for driver in drivers:
         terms = driver.session.terms
@@ -93,7 +94,8 @@ def add_delivery_problems(progress: Progress, notes: Mapping[ExecutionId, Sequen
 
 
 def _describe_stream(status: StreamStatus, schedule: TickSchedule, head: Block | None) -> PhaseProgress:
-    health, problems = status["health"], list[PhaseProblem]()
+    health = status["health"]
+    problems = list[PhaseProblem]()
     if chains := ", ".join(map(str, status["rejected_on"])):
         detail = f"The stream's proofs fail on chain {chains}."
         problems.append({"reason": Reason.STREAM_TABLE_REJECTED.code, "detail": detail})
@@ -110,7 +112,9 @@ def _describe_stream(status: StreamStatus, schedule: TickSchedule, head: Block |
 
 
 def _describe_attempt(driver: SessionDriver) -> PhaseProgress:
-    session, answers, now = driver.session, driver.answers, asyncio.get_running_loop().time()
+    session = driver.session
+    answers = driver.answers
+    now = asyncio.get_running_loop().time()
     opened_at = driver.steps.at.get(Step.OPENED, now)
     is_failing = is_quorum_failing(session, answers, opened_at, now) or (
         session.terms.awaits_condition and lacks_waiting_quorum(session, answers, opened_at)

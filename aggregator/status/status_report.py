@@ -135,7 +135,8 @@ class NodeReport:
 
     async def status(self) -> AggregatorStatus:
         """Return the response body of `GET /status`."""
-        node, share = self.node, LoopThrottle()
+        node = self.node
+        share = LoopThrottle()
         head = node.head
         tasks = () if node.tasks is None else node.tasks.drivers.values()
         return {
@@ -161,7 +162,8 @@ class NodeReport:
 
     def failing_quorums(self, executions: Collection[ExecutionId]) -> dict[ExecutionId, set[PhaseIndex]]:
         """Return the open phases of these executions on which a quorum is failing, including stalled streams."""
-        node, now = self.node, asyncio.get_running_loop().time()
+        node = self.node
+        now = asyncio.get_running_loop().time()
         failing: dict[ExecutionId, set[PhaseIndex]] = {}
         drivers = [
             driver
@@ -187,7 +189,8 @@ class NodeReport:
         """
         found: dict[ExecutionId, dict[PhaseIndex, list[str]]] = {}
         for session in (driver.session for driver in self.closed_attempts()):
-            slot, collector = session.terms.slot, session.latest_collector
+            slot = session.terms.slot
+            collector = session.latest_collector
             if slot.execution_id in executions and collector is not None and session.terms.awaits_condition:
                 signers = session.signers()
                 missing = (each for each in session.terms.table.members if each not in signers)
@@ -217,7 +220,8 @@ class NodeReport:
         return [*self.node.outlook.warnings(), *self._overload_warnings(), *stream_warnings(self.streams())]
 
     def _overload_warnings(self) -> Iterator[HourglassError]:
-        node, admission = self.node, self.node.turns.pace.load.admission
+        node = self.node
+        admission = self.node.turns.pace.load.admission
         has_shed = node.phases.now < admission.reported_until
         if has_shed or any(work.delayed_attempts() for work in node.sessions):
             yield HourglassError(Reason.WORK_SHED, admission.describe_limit())
@@ -303,7 +307,9 @@ class NodeReport:
 
     def metric_families(self, balance: AccountBalance, names: Mapping[str, str]) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""
-        node, metrics, closed = self.node, self.node.edges.metrics, self.closed_attempts()
+        node = self.node
+        metrics = self.node.edges.metrics
+        closed = self.closed_attempts()
         yield from metrics.event_metric_families()
         yield metrics.refusal_metric_family(node.answers.refused)
         yield from operator_traffic_metrics(node.answers.intake.traffic)
@@ -349,7 +355,8 @@ async def attempt_statuses(
 
 async def attempt_details(drivers: Iterable[SessionDriver]) -> AsyncIterator[dict[str, Any]]:
     """Yield each session's status, extended with recorded problems and timings."""
-    clock, share = time.time() - asyncio.get_running_loop().time(), LoopThrottle()
+    clock = time.time() - asyncio.get_running_loop().time()
+    share = LoopThrottle()
     async for driver, attempt_status in attempt_statuses(drivers, share):
         details = driver.diagnostics.annotate(attempt_status) | {
             "journey": driver.steps.seconds_per_step(),
@@ -383,10 +390,12 @@ def participation_metrics(closed: Iterable[SessionDriver]) -> Iterator[Family | 
     }
     # Take the smallest sets first, so that a set padded with operators cannot crowd out the others.
     for name, newest in sorted(members_now.items(), key=lambda entry: len(entry[1].operators)):
-        latest, shares = found[name], []
+        latest = found[name]
+        shares = []
         has_room = len(expected) + len(newest.operators) <= MAX_OPERATORS
         for session, signers in latest:
-            table, could_sign = session.terms.table, session.expected_signers()
+            table = session.terms.table
+            could_sign = session.expected_signers()
             # Ignore operators that have left the set.
             members = could_sign & newest.members
             if has_room:
@@ -448,7 +457,8 @@ def operator_table_metrics(known: Iterable[SessionDriver]) -> Iterator[Family]:
     """Yield the reference timestamp of the latest table that each operator set has used."""
     newest: dict[str, AnyTable] = {}
     for attempt in known:
-        table, name = attempt.session.terms.table, str(attempt.session.terms.operator_set)
+        table = attempt.session.terms.table
+        name = str(attempt.session.terms.operator_set)
         if name not in newest or table.reference_timestamp > newest[name].reference_timestamp:
             newest[name] = table
     yield TABLE.with_samples({(name,): table.reference_timestamp for name, table in newest.items()})

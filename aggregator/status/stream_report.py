@@ -107,7 +107,8 @@ def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:
     """Yield the metrics on which the stream alerts are based."""
     problems: Counter[tuple[str, ...]] = Counter()
     absences: Counter[tuple[str, ...]] = Counter()
-    workflows, operators = set[str](), set[str]()
+    workflows = set[str]()
+    operators = set[str]()
     for stream in streams:
         if stream.get("replaced"):
             continue

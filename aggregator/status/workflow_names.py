@@ -80,7 +80,8 @@ class WorkflowNames:
 
     def _admit(self, source: Source) -> bool:
         """Return True if the source is due, and charge its creator for the read."""
-        (creator, digest), clock = source, asyncio.get_running_loop().time
+        (creator, digest) = source
+        clock = asyncio.get_running_loop().time
         exists = str(creator) in self.projects if digest is None else self.store is not None
         is_due = self._readings.get(source, NamesReading()).expires_at <= clock()
         if not exists or not is_due or source in self._tasks or len(self._tasks) >= MAX_SOURCES:
@@ -93,7 +94,8 @@ class WorkflowNames:
 
     async def _renew(self, source: Source) -> None:
         before = self._readings.get(source, NamesReading())
-        names, record = before.names, before.record
+        names = before.names
+        record = before.record
         try:
             async with self._turn, asyncio.timeout(READ_TIMEOUT_S):
                 if (output := await self._read(*source)) is not None:

@@ -96,7 +96,9 @@ class StreamHistory:
         max_bytes: int = MAX_HISTORY_BYTES,
         is_rejected: RejectionCheck = lambda *_: False,
     ) -> None:
-        self.retention_s, self._max_bytes, self._is_rejected = retention_s, max_bytes, is_rejected
+        self.retention_s = retention_s
+        self._max_bytes = max_bytes
+        self._is_rejected = is_rejected
         self.size = 0
         self._serials = count()
         self._series: dict[StreamAddress, _Series] = {}
@@ -110,7 +112,8 @@ class StreamHistory:
     ) -> list[StreamAddress]:
         """Store a value, and return the addresses at which it is now the latest."""
         workflow_id, phase_index, payload_hash = key
-        tree, changed = value.proof.tree, []
+        tree = value.proof.tree
+        changed = []
         bare = replace(value, proof=replace(value.proof, tree=None))
         new = Retained(next(self._serials), value.time, bare, b"" if tree is None else tree.encode())
         if tree is not None:
@@ -147,7 +150,8 @@ class StreamHistory:
         index = series.first_from(time + 1)
         if index == len(series.values):
             return None
-        following, latest = series.values[index], series.values[-1]
+        following = series.values[index]
+        latest = series.values[-1]
         return following if time and latest.time - following.time <= MAX_REPLAY_S else latest
 
     def encode(self, retained: Retained, keys: str | None) -> bytes:

@@ -193,7 +193,8 @@ class Streams:
         key = start.workflow_id, slot.phase_index, keccak(terms.payload)
         plan = decode_continuous_metadata(terms.phase.metadata)
         table = TableId(terms.operator_set, terms.started.reference_timestamp)
-        before, calls_since = self.latest.get(key), None
+        before = self.latest.get(key)
+        calls_since = None
         if plan.sends_calls and proof.signed.value:
             calls_since = (before and before.calls_since) or proof.signed.time
         new = ProvenStreamValue(

@@ -19,7 +19,8 @@ CHECK_INTERVAL_S = 5.0
 """Seconds between two checks of a table on one chain. Most checks take one request."""
 OVERDUE_S = 2
 """Seconds after a missed tick at which an execution stops taking precedence over those with a worse table."""
-MAX_TABLES, MAX_STREAMS = 256, 4_096
+MAX_TABLES = 256
+MAX_STREAMS = 4_096
 
 log = structlog.get_logger(__name__)
 
@@ -180,7 +181,8 @@ class StreamTables:
         except ChainError as error:
             log.info("a stream's table could not be checked", reason=error.reason.code, **fields)
             return
-        was_rejected, tracked.facts[chain_id] = self.is_rejected(table, chain_id), facts
+        was_rejected = self.is_rejected(table, chain_id)
+        tracked.facts[chain_id] = facts
         if self.is_rejected(table, chain_id) and not was_rejected:
             advice = Reason.STREAM_TABLE_REJECTED.advice
             log.warning("a stream's table is disabled or missing", advice=advice, **fields)

@@ -26,7 +26,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ChainId, OperatorSetId, PhaseIndex
 
-FIRST_POLL_S, POLL_INTERVAL_S = 10.0, 120.0
+FIRST_POLL_S = 10.0
+POLL_INTERVAL_S = 120.0
 SHORT_NOTICE_S = 6 * 3_600
 """The notice of a table's expiry on a chain whose tables have no known interval."""
 MAX_SETS = 64
@@ -129,7 +130,8 @@ class TableOutlook:
             if (facts := self._latest.get((operator_set, chain_id))) and facts.receiver
         ]
         for need in (*needs, *receivers):
-            chain_id, limits = need.chain_id or source, need.limits
+            chain_id = need.chain_id or source
+            limits = need.limits
             if (facts := self._latest.get((operator_set, chain_id))) is None:
                 continue
             if need.chain_id is None and facts.receiver is not None:
@@ -210,7 +212,8 @@ async def list_running_needs(
     works: Iterable[PhaseWork], source: PhaseSource, tables: StreamTables
 ) -> list[TableNeed]:
     """Return the needs of recent phases, of the phases that follow open ones, and of feeds. Raises ChainError."""
-    needs, streams = list[TableNeed](), dict[StreamKey, list[AttemptContext]]()
+    needs = list[TableNeed]()
+    streams = dict[StreamKey, list[AttemptContext]]()
     for driver in [driver for work in works for driver in work.all_drivers()]:
         terms = driver.session.terms
         if terms.is_declined or driver.seconds_since_close >= IDLE_AFTER_S:

@@ -28,7 +28,8 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 from hourglass.workflow.identifiers import BlockNumber
 
-MIN_WAIT_S, MAX_WAIT_S = 0.001, 60.0
+MIN_WAIT_S = 0.001
+MAX_WAIT_S = 60.0
 MAX_STARTS_PER_PASS = 128
 """The items that start together. The first ones of a burst would otherwise make no progress until all have started."""
 DEFAULT_RETRY_S = 1.0
@@ -157,7 +158,8 @@ class Work(ABC, Generic[D]):
 
     def _select_ready_items(self, now: float) -> tuple[list[D], float]:
         """Return the items to start now, and the time at which the next waiting item becomes ready."""
-        next_at, in_flight = float("inf"), Counter[Hashable]()
+        next_at = float("inf")
+        in_flight = Counter[Hashable]()
         ready: dict[Hashable, deque[D]] = {}
         for item in self.pending_items():
             if item.progress.is_in_flight:
@@ -175,7 +177,8 @@ class Work(ABC, Generic[D]):
         Sponsored items come first, and the fairness groups take turns. No group gets more than half of the free
         capacity.
         """
-        free, chosen = self.max_concurrency - in_flight.total(), list[D]()
+        free = self.max_concurrency - in_flight.total()
+        chosen = list[D]()
         order = [
             (queue_key[0], in_flight[queue_key[1]], number, queue_key)
             for number, queue_key in enumerate(ready)
@@ -196,7 +199,8 @@ class Work(ABC, Generic[D]):
 
     async def _run_item(self, item: D) -> None:
         """Run one item and clear its in-flight flag. A failure delays only this item."""
-        progress, before = item.progress, item.progress.next_try
+        progress = item.progress
+        before = item.progress.next_try
         try:
             await self.process_item(item)
         except ChainError as error:
@@ -215,7 +219,8 @@ class Work(ABC, Generic[D]):
 
         A revert counts toward the item's limit on attempts, because repeating a reverted call may cost gas.
         """
-        before, detail = item.progress.error, f"{error.reason.summary} {error.detail}".rstrip()
+        before = item.progress.error
+        detail = f"{error.reason.summary} {error.detail}".rstrip()
         if isinstance(error, RevertedError):
             item.progress.record_rejection(self.now, detail, is_paid=error.was_mined)
         else:

@@ -43,7 +43,8 @@ async def find_hold(source: PhaseSource, read_latest: ReadLatestTable, attempt: 
         # A hold can outlast the state from which the attempt's own table is built.
         latest = await read_latest(started.operator_set)
         terms = await source.read_context(attempt.work, None if latest is None else latest.table)
-    accounts, definition = source.initiators, workflow.definition
+    accounts = source.initiators
+    definition = workflow.definition
     if accounts is not None:
         wait = DeliveryWait(source.chain, accounts, definition, execution, terms)
         if await wait.is_pending():

@@ -84,17 +84,16 @@ class PhaseTicket:
             if phase.is_stream:
                 return  # Only sponsored streams run.
             has_ticks = PLANS[phase.phase_type].ticks
-            claim.urgency, claim.workflow = (
-                phase_urgency(definition, started.phase_index),
-                execution.workflow_id,
-            )
+            claim.urgency = phase_urgency(definition, started.phase_index)
+            claim.workflow = execution.workflow_id
             # Finding any other sponsor takes requests, so until it must wait, its work counts as a third party's.
             claim.owner = Owner(source.creator_if_initiator(started.execution_id), started.operator_set)
             if has_ticks or not self._try_admit(claim, is_speculative):
                 claim.owner = Owner(await _read_sponsor(source, started.execution_id), started.operator_set)
         if is_backup and claim.urgency is not Urgency.ALARM:
             claim.urgency = Urgency.BACKUP
-        self.owner, self.claim = claim.owner, None if has_ticks else claim
+        self.owner = claim.owner
+        self.claim = None if has_ticks else claim
 
     def _try_admit(self, claim: Claim, is_speculative: bool) -> bool:
         admission = self.pace.load.admission
@@ -119,7 +118,8 @@ class PhaseTicket:
         """
         if self.claim is None or not self.is_waiting:
             return
-        admission, needed_s = self.pace.load.admission, (BLOCKS_PER_TURN + 1) * self.pace.block_s + SIGNING_S
+        admission = self.pace.load.admission
+        needed_s = (BLOCKS_PER_TURN + 1) * self.pace.block_s + SIGNING_S
         if left_s < 0:
             self.is_shed = True
             admission.record_shed(0, 1, loop_time())

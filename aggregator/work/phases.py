@@ -192,7 +192,8 @@ class PhaseWork(Work[OpenAttempt]):
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Advance the sessions' clocks, and reconcile the sessions with the attempts that are open on-chain."""
-        before, now = self.chain_time, head.now
+        before = self.chain_time
+        now = head.now
         if before is not None and now < before - MAX_STEP_BACK_S:
             # A session's clock is monotonic, so it may have expired on a wrong timestamp. Restart all sessions.
             log.warning("an endpoint has told a false time", kind=self.name, told=before, now=now)
@@ -263,7 +264,8 @@ class PhaseWork(Work[OpenAttempt]):
         No valid signature is lost, because operators store their signatures and resend them on request.
         """
         assert self.speculation is not None
-        execution_id, stale = failed.work.slot.execution_id, [failed.work.slot.phase_index]
+        execution_id = failed.work.slot.execution_id
+        stale = [failed.work.slot.phase_index]
         failed.is_discarded = True
         # A phase is opened after its dependencies, so one pass finds all descendants.
         for slot, attempt in list(self.attempts.items()):
@@ -350,9 +352,11 @@ class PhaseWork(Work[OpenAttempt]):
 
     async def process_item(self, attempt: OpenAttempt) -> None:
         """Read the attempt's parameters and run its session until the attempt closes."""
-        slot, now = attempt.work.slot, self.now
+        slot = attempt.work.slot
+        now = self.now
         waited_s = self.failover.take_over(slot, attempt.progress.since, now)
-        is_backup, attempt.predecessors = bool(attempt.predecessors), ()
+        is_backup = bool(attempt.predecessors)
+        attempt.predecessors = ()
         ticket = attempt.ticket = PhaseTicket(attempt.work, self.turns.pace)
         spans = AttemptSpans.start(self.edges.tracer, slot)
         attempt.driver, attempt.reading = None, asyncio.current_task()
@@ -472,7 +476,8 @@ class PhaseWork(Work[OpenAttempt]):
         if slot.attempt == PROBE_ATTEMPT:
             self.on_probe_answered(response.message)
             return None
-        driver, closed_driver = self.drivers.get(slot), None
+        driver = self.drivers.get(slot)
+        closed_driver = None
         if driver is None:
             closed_driver = self.closed_sessions.get(slot)
         elif driver.closed_at is not None:
@@ -530,7 +535,8 @@ class PhaseWork(Work[OpenAttempt]):
 
     def delayed_attempts(self) -> dict[ObservationSlot, str]:
         """Return the open attempts that an overload delays, each with a sentence that names the limiting nodes."""
-        now, limit = self.now, self.turns.pace.load.admission.describe_limit()
+        now = self.now
+        limit = self.turns.pace.load.admission.describe_limit()
         return {slot: limit for slot, attempt in self.attempts.items() if attempt.is_delayed(now)}
 
     def all_drivers(self) -> Iterator[SessionDriver]:

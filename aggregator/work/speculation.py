@@ -213,7 +213,8 @@ class SpeculativeExecutor:
         self, call: SubmitPhaseResult, speculative: SpeculativeExecution
     ) -> SubmissionBatch:
         """Hold the certificate until the execution has no running speculative phase, or the next block is near."""
-        loop, pace = asyncio.get_running_loop(), self.source.turns.pace
+        loop = asyncio.get_running_loop()
+        pace = self.source.turns.pace
         is_first = len(speculative.certified) == 1
         batch = speculative.next_batch = speculative.next_batch or SubmissionBatch(
             call.is_contested if is_first else True
@@ -335,7 +336,8 @@ class SpeculativeExecutor:
         `is_unsuited` is True if the operators cannot run this phase speculatively. Speculation for the phase then
         pauses.
         """
-        execution_id, index = terms.slot.execution_id, terms.slot.phase_index
+        execution_id = terms.slot.execution_id
+        index = terms.slot.phase_index
         execution = self.source.history.executions.get(execution_id)
         if is_unsuited and execution is not None:
             now = asyncio.get_running_loop().time()

@@ -196,7 +196,8 @@ class TimeoutWork(Work[MissedDeadline]):
             cause = MissCause.UNMET if expired.started.waiting else MissCause.OUTAGE
         if cause is MissCause.OUTAGE and self.find_hold is not None:
             expired.hold = await self.find_hold(expired.attempt)
-        expired.cause, expired.progress.next_try = cause, AT_ONCE
+        expired.cause = cause
+        expired.progress.next_try = AT_ONCE
         if expired.hold is not None:
             self._has_holds.set()
             log.info("a timeout waits until a quorum answers", **self.log_fields(expired))

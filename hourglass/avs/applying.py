@@ -56,7 +56,8 @@ async def next_turn(site: AvsSite, changes: Sequence[Change]) -> NextBatch:
     same_sender = tuple(takewhile(lambda change: change.sender == sender, others))
     if sender != site.timelock:
         return NextBatch(sender, same_sender)
-    timelock, (owner, *_) = await Timelock.find(site.chain, site.timelock), await proposers(site)
+    timelock = await Timelock.find(site.chain, site.timelock)
+    (owner, *_) = await proposers(site)
     assert timelock is not None, "deployments precede the timelock's calls"
     transactions = cancellations
     contents = {}
@@ -228,7 +229,8 @@ class Applier:
             text = f"The timelock holds {turn.held} changes until {format_timestamp(turn.ready_at)}."
             self.waiting.append({"chain": site.chain_id, "for": "timelock", "detail": text})
             return
-        sender, chain = turn.sender, site.chain
+        sender = turn.sender
+        chain = site.chain
         assert sender is not None
         calls = [
             SafeCall(

@@ -17,8 +17,11 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-MACHINE, TIMELOCK, REGISTRAR = "WorkflowStateMachine", "TimelockController", "WorkflowAVSRegistrar"
-MANAGER, PERMISSIONS = "LocalAllocationManager", "LocalPermissionController"
+MACHINE = "WorkflowStateMachine"
+TIMELOCK = "TimelockController"
+REGISTRAR = "WorkflowAVSRegistrar"
+MANAGER = "LocalAllocationManager"
+PERMISSIONS = "LocalPermissionController"
 KEYS, TABLE_REGISTRY = "LocalKeyRegistrar", "LocalCrossChainRegistry"
 """The stand-ins have the function signatures of EigenLayer's contracts, so their ABIs serve for both."""
 MACHINE_ROLES = frozenset({"deliveries", "schedules", "reports", "fee_vault", "slasher", "judge"})
@@ -128,7 +131,8 @@ class AvsSite:
     def place(self, role: str, contract: str, *arguments: Any, salt: bytes | None = None) -> str:
         """Return the address for a role. If none is known, plan a new contract with these constructor arguments."""
         if role not in self.addresses:
-            code, salt = load_contract(contract).encode_creation_code(*arguments), salt or self.salt
+            code = load_contract(contract).encode_creation_code(*arguments)
+            salt = salt or self.salt
             self.creations[role] = ContractCreation(contract, code, salt, compute_create2_address(code, salt))
             self.addresses[role] = self.creations[role].address
         return str(self.addresses[role])

@@ -69,7 +69,8 @@ def write_text(path: Path, text: str, is_secret: bool = False) -> None:
 
 def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[str, Any]:
     """Return the settings `before`, updated with the deployment's endpoints and addresses."""
-    config, source = deployment.config, deployment.source
+    config = deployment.config
+    source = deployment.source
     chain = before.get("chain", {}) | _connection(source.config)
     chain |= source.contracts.model_dump(include=SOURCE_ROLES, exclude_none=True)
     if config.operator_sets:

@@ -156,13 +156,15 @@ class LogHistory:
         self, first: int, emitter: Address | None, topics: Topics, admin_role: bytes | None
     ) -> list[ChainLog]:
         """Extend the known search to the blocks from `first` to the head. Only a timelock has an `admin_role`."""
-        head, root = await self.chain.head(), None
+        head = await self.chain.head()
+        root = None
         # One request searches a young chain, such as a local one.
         cache = self.cache if head.number > MAX_RANGE else None
         settled = head.number - REORG_MARGIN_BLOCKS
         if cache is not None:
             if emitter is not None and admin_role is not None:
-                root, head = await self._storage_root(emitter), await self.chain.head()
+                root = await self._storage_root(emitter)
+                head = await self.chain.head()
             settled = await estimate_span_start_block(self.chain, head, SETTLED_SPAN)
         start = max(0, min(first, settled + 1))
         known = await self._known_search(emitter, topics, cache) or Search(start, start - 1)
@@ -177,7 +179,8 @@ class LogHistory:
             )
             for position, (block, words, data, tx_hash, index) in enumerate(known.logs)
         ]
-        skip_after, skip_until = known.last + MAX_RANGE, head.number - MAX_RANGE
+        skip_after = known.last + MAX_RANGE
+        skip_until = head.number - MAX_RANGE
         if root is not None and root == known.storage_root and skip_after < skip_until:
             # A timelock's storage holds all its roles and operations, so the blocks between the two reads of the root
             # added none. Both ends are searched, because a root may come from a node that is ahead or behind.
@@ -258,7 +261,8 @@ async def find_proposals(
 
     Any contract can emit the event, so each view runs with a gas limit, and its failure affects no other contract.
     """
-    chain, topic = history.chain, load_contract("TrustPolicy").event_topic("DefinitionProposed")
+    chain = history.chain
+    topic = load_contract("TrustPolicy").event_topic("DefinitionProposed")
     logs = await history.logs_since(first_block, None, (topic,))
     admissions = {log.emitter: int.from_bytes(log.data[:WORD_BYTES]) for log in logs}
     pending = await _read_words(chain, "pending", (policy for policy, at in admissions.items() if at > now))
@@ -276,7 +280,9 @@ async def find_proposals(
 
 async def _read_words(chain: EvmChain, view: str, contracts: Iterable[Address]) -> dict[Address, bytes]:
     """Return the first word of each contract's view, unless it is zero or the call fails."""
-    data, addresses, words = declare_functions(f"{view}()").encode_call(view), list(contracts), []
+    data = declare_functions(f"{view}()").encode_call(view)
+    addresses = list(contracts)
+    words = []
     for start in range(0, len(addresses), MAX_VIEWS):
         words += await chain.call_views([(address, data) for address in addresses[start : start + MAX_VIEWS]])
     return {address: word for address, word in zip(addresses, words, strict=True) if word and any(word)}

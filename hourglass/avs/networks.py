@@ -9,7 +9,8 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, MAINNET, SEPOLIA
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 
-BASE, BASE_SEPOLIA = 8_453, 84_532
+BASE = 8_453
+BASE_SEPOLIA = 84_532
 OP_MAINNET = 10
 OP_SEPOLIA = 11_155_420
 CHAIN_IDS = {

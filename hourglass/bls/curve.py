@@ -51,7 +51,8 @@ class G1Point:
 
         G1 has cofactor 1, so no subgroup check is needed.
         """
-        x, y = self.x, self.y
+        x = self.x
+        y = self.y
         if not (0 <= x < FIELD_MODULUS and 0 <= y < FIELD_MODULUS):
             raise PointError("A coordinate of the point is out of range: it is not below the field modulus.")
         if x == 0 and y == 0:
@@ -212,7 +213,8 @@ def hash_to_g1(digest: bytes) -> G1Point:
     The function is not constant-time. This is safe, because the digest is public. A digest needs two iterations on
     average. Do not substitute an RFC 9380 hash-to-curve function: the contracts would reject the signatures.
     """
-    x, square_root = int.from_bytes(digest, "big") % FIELD_MODULUS, _select_square_root()
+    x = int.from_bytes(digest, "big") % FIELD_MODULUS
+    square_root = _select_square_root()
     while (y := square_root((x * x * x + CURVE_B) % FIELD_MODULUS)) is None:
         x = (x + 1) % FIELD_MODULUS
     return G1Point(x, y)

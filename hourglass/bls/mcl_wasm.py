@@ -267,7 +267,8 @@ class MclWasmBackend:
         product = _pack_elements(*GT_ONE)
         # mcl's Miller loop does not expect the identity; its pairing with anything is 1.
         for batch in _batches([(a, b) for a, b in pairs if not (a.is_identity or b.is_identity)]):
-            g1, g2 = _pack_g1([a for a, _ in batch]), _pack_g2([b for _, b in batch])
+            g1 = _pack_g1([a for a, _ in batch])
+            g2 = _pack_g2([b for _, b in batch])
             product = self._library.run("multiply_pairings", len(batch), g1=g1, g2=g2, result=product)
         return _unpack_elements(product[:GT_STRUCT]) == GT_ONE
 

@@ -100,5 +100,6 @@ def _from_py_ecc_g2(point: Any) -> G2Point:
     if bn128.is_inf(point):
         return G2_IDENTITY
     x, y = bn128.normalize(point)
-    (x_real, x_imaginary), (y_real, y_imaginary) = x.coeffs, y.coeffs
+    (x_real, x_imaginary) = x.coeffs
+    (y_real, y_imaginary) = y.coeffs
     return G2Point(int(x_imaginary), int(x_real), int(y_imaginary), int(y_real))

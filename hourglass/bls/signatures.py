@@ -243,7 +243,8 @@ class _Batch:
         if len(indices) == 1:
             return verify(keys[0], self.digest, signatures[0], self.backend)
         if self.coefficients is None:
-            key, signature = self.backend.g2_sum(keys), self.backend.g1_sum(signatures)
+            key = self.backend.g2_sum(keys)
+            signature = self.backend.g1_sum(signatures)
         else:
             scalars = [self.coefficients[index] for index in indices]
             key = self.backend.g2_linear_combination(keys, scalars)
@@ -259,7 +260,8 @@ class _Batch:
         if len(indices) == 1:
             return list(indices)
         middle = len(indices) // 2
-        left, right = indices[:middle], indices[middle:]
+        left = indices[:middle]
+        right = indices[middle:]
         invalid = self.find_invalid(left)
         # If the left half verifies, the right half must contain an invalid signature, so skip its aggregate check.
         return invalid + (self.find_invalid(right) if invalid else self._bisect_invalid(right))

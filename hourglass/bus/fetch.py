@@ -62,7 +62,8 @@ async def fetch_bundle(
         raise RefusedError(
             Reason.DOWNLOAD_INVALID, f"The announced size is {size} bytes; expected 1 to {max_bytes}."
         )
-    guard, work = guard or AddressGuard(), work or Work()
+    guard = guard or AddressGuard()
+    work = work or Work()
     download = download or partial(download_from_mirror, guard)
     sources: dict[str, Callable[[], Awaitable[bytes | None]]] = {}
     refused: set[str] = set()

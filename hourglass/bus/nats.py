@@ -172,7 +172,8 @@ class NatsBus(NatsConnection):
     async def _publish_with_retries(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, started_at: float
     ) -> None:
-        attempt_numbers, stored = itertools.count(1), self._count_stored_messages
+        attempt_numbers = itertools.count(1)
+        stored = self._count_stored_messages
 
         async def attempt() -> None:
             if (
@@ -300,7 +301,8 @@ class NatsBus(NatsConnection):
         After a connection failure the read resumes, unless no message has arrived for `bus.publish_timeout_s`.
         """
         clock = asyncio.get_running_loop().time
-        last, last_received_at = 0, clock()
+        last = 0
+        last_received_at = clock()
         while True:
             try:
                 consumer = await self.retry(
@@ -377,7 +379,8 @@ class NatsBus(NatsConnection):
             return []
 
     async def _iter_consumer_names(self, stream: str) -> AsyncIterator[str]:
-        subject, count = consumer_names_subject(stream), 0
+        subject = consumer_names_subject(stream)
+        count = 0
         while True:
             reply = await self.api_request(subject, json.dumps({"offset": count}).encode())
             names = reply.get("consumers") or ()
@@ -397,7 +400,8 @@ class NatsBus(NatsConnection):
         reply = await self.retry(partial(self.fetch_stream_info, stream))
         if reply is None:
             return None
-        config, state = reply["config"], reply["state"]
+        config = reply["config"]
+        state = reply["state"]
         is_full = (
             state["bytes"] + config["max_msg_size"] > config["max_bytes"] > 0
             or state["messages"] >= config["max_msgs"] > 0
@@ -433,7 +437,8 @@ async def _read_messages(
         while left > 0:
             before = left
             async for message in pulls.pull_batch(READ_TIMEOUT_S):
-                metadata, count = message.metadata, count + 1
+                metadata = message.metadata
+                count = count + 1
                 if metadata.sequence.consumer != count:
                     raise nats.js.errors.ServiceUnavailableError(description="messages were lost in transit")
                 yield message, metadata

@@ -88,10 +88,8 @@ class RejectionTracker:
         """Fail the calls affected by a connection error. Return a permission error if no call was waiting for it."""
         text = str(error).lower()  # nats-py has already wrapped some of these errors
         if (forbidden := FORBIDDEN.search(text)) is not None:
-            operation, subject = (
-                forbidden[1],
-                forbidden[2].replace(FORWARDED_JS_API_PREFIX.lower(), JS_API_PREFIX.lower()),
-            )
+            operation = forbidden[1]
+            subject = forbidden[2].replace(FORWARDED_JS_API_PREFIX.lower(), JS_API_PREFIX.lower())
             refusal = BusError(Reason.BUS_DENIED, f"No permission for {operation} to {subject}.")
             # A node without its inbox receives no replies, so a denied subscription affects every call.
             return (
@@ -157,13 +155,15 @@ class MessageParser(parser.Parser):
         is_between_messages = not self.buf and self.state == parser.AWAITING_CONTROL_LINE
         while is_between_messages:
             if found := parser.MSG_RE.match(data, offset):
-                (subject, subscription, _, reply, size), header_size = found.groups(), b"0"
+                (subject, subscription, _, reply, size) = found.groups()
+                header_size = b"0"
             elif found := parser.HMSG_RE.match(data, offset):
                 subject, subscription, _, reply, header_size, size = found.groups()
             else:
                 break
             start = found.end()
-            body, end = start + int(header_size), start + int(size)
+            body = start + int(header_size)
+            end = start + int(size)
             if (
                 end + parser.CRLF_SIZE > len(data)
                 or (on_message := self.callbacks.get(int(subscription))) is None
@@ -327,7 +327,8 @@ class NodeClient(Client):
     def _connect_command(self) -> bytes:
         """Percent-decode the credentials in the server's URL (RFC 3986), which nats-py sends as they are."""
         assert self._current_server is not None
-        user, password = self._current_server.uri.username, self._current_server.uri.password
+        user = self._current_server.uri.username
+        password = self._current_server.uri.password
         if not self.decodes_url or user is None or self._signature_cb is not None:
             return super()._connect_command()
         options = self.options
@@ -522,7 +523,8 @@ async def _connect_client(
 
 def _auth_options(config: BusConfig) -> dict[str, Any]:
     """Return the nats-py options for authentication and TLS. Raises ConfigError(KEY_UNUSABLE)."""
-    seed, tls = config.nkey_seed_file, config.tls
+    seed = config.nkey_seed_file
+    tls = config.tls
     return {
         # Pass the seed as a string: if a seed file were briefly unreadable, nats-py would stop reconnecting.
         "nkeys_seed_str": None if seed is None else read_seed(seed),

@@ -110,13 +110,15 @@ class Publisher:
             raise BusError(self.refusals.connection_error.reason, self.refusals.connection_error.detail)
         self._count += 1
         inbox = f"{self._inbox}.{self._count}"
-        key, confirmed = inbox.encode(), asyncio.get_running_loop().create_future()
+        key = inbox.encode()
+        confirmed = asyncio.get_running_loop().create_future()
 
         def stop(refusal: BusError) -> None:
             if not confirmed.done():
                 confirmed.set_exception(BusError(refusal.reason, refusal.detail))
 
-        self._pending_acks[key], self.refusals.waiting[stop] = confirmed, subject
+        self._pending_acks[key] = confirmed
+        self.refusals.waiting[stop] = subject
         try:
             await self.client.publish(
                 subject, data, reply=inbox, headers=None if headers is None else {**headers}
@@ -144,7 +146,8 @@ class Publisher:
 
         Raises a nats-py error if the second rejection does not arrive in time.
         """
-        loop, reconnects = asyncio.get_running_loop(), self.client.stats["reconnects"]
+        loop = asyncio.get_running_loop()
+        reconnects = self.client.stats["reconnects"]
         replies: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = {}
         try:
             for payload, headers in ((b"", REJECT_ME_HEADERS), (data, None), (b"", REJECT_ME_HEADERS)):
@@ -245,7 +248,8 @@ class NatsConnection:
         clock = asyncio.get_running_loop().time
         last_error: BaseException | None = None
         limit_s = self.config.publish_timeout_s if limit_s is None else limit_s
-        deadline, attempt_timeout_s = (began or clock()) + limit_s, INITIAL_ATTEMPT_TIMEOUT_S
+        deadline = (began or clock()) + limit_s
+        attempt_timeout_s = INITIAL_ATTEMPT_TIMEOUT_S
         while True:
             try:
                 if self.client.is_closed:
@@ -280,7 +284,8 @@ class NatsConnection:
                     self.client = await open_client(self.config, self.refusals)
                 except ConfigError as error:  # a key file has become unreadable since startup
                     raise BusError(Reason.BUS_DENIED, error.detail) from error
-                self.jetstream, self.publisher = self.client.jetstream(timeout=HEARTBEAT_TIMEOUT_S), None
+                self.jetstream = self.client.jetstream(timeout=HEARTBEAT_TIMEOUT_S)
+                self.publisher = None
 
     async def try_recreate_streams(self) -> None:
         """Recreate any streams that the server has lost. Failures are logged, not raised."""

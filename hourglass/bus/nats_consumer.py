@@ -316,7 +316,8 @@ class DurableConsumer:
 
     async def close(self) -> None:
         """End the subscription. The durable consumer remains on the server."""
-        pulls, self.pulls = self.pulls, None
+        pulls = self.pulls
+        self.pulls = None
         if pulls is not None:
             if pulls.served_at is not None and self._backlog is None:
                 self._caught_up_at = pulls.served_at

@@ -67,7 +67,8 @@ class NatsStore:
 
     async def put(self, creator: bytes, data: bytes, progress: Progress | None = None) -> bytes:
         """See `BundleStore.put`. Creates a missing bucket if this node may, as on an unsecured bus."""
-        bucket, digest = Bucket(creator), sha256(data).digest()
+        bucket = Bucket(creator)
+        digest = sha256(data).digest()
         offsets = range(0, len(data), CHUNK_BYTES)
         with _explain_denial(bucket):
             capacity = await self.connection.retry(partial(self._ensure_bucket, bucket))
@@ -80,7 +81,8 @@ class NatsStore:
             with suppress(RefusedError):  # a corrupt copy is replaced
                 if await self.get(creator, digest, len(data)) is not None:
                     return digest
-            upload_id, sequences = secrets.token_hex(11), []
+            upload_id = secrets.token_hex(11)
+            sequences = []
             for offset in offsets:
                 chunk = data[offset : offset + CHUNK_BYTES]
                 # The ID makes the server drop the duplicate if a retry follows a lost acknowledgement.
@@ -135,7 +137,9 @@ class NatsStore:
             raise _invalid(f"has {info.size} bytes; the limit is {max_bytes}")
         if info.chunks > (max_chunks := info.size // MIN_CHUNK_BYTES + 1):
             raise _invalid(f"has {info.chunks} chunks; the limit for its size is {max_chunks}")
-        data, sequence, hashed = bytearray(), 0, sha256()
+        data = bytearray()
+        sequence = 0
+        hashed = sha256()
         for _ in range(info.chunks):
             found = await self._message(
                 bucket, seq=sequence + 1, next_by_subj=bucket.chunk_subject(info.nuid)

@@ -207,7 +207,8 @@ class NatsStreams:
         # Servers before NATS 2.11 report None.
         if config.allow_msg_ttl is not False or now < self._skip_ttls_until:
             return
-        subject, allowing = stream_update_subject(str(config.name)), config.evolve(allow_msg_ttl=True)
+        subject = stream_update_subject(str(config.name))
+        allowing = config.evolve(allow_msg_ttl=True)
         try:
             async with self.refusals.raise_on_rejection(subject):
                 await jetstream.update_stream(allowing)

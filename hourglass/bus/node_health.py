@@ -105,7 +105,8 @@ class FullServerDetector:
         """Set or clear the "storage full" marker. Return False if this node may not update the stream."""
         try:
             stream_info = await self.bus.api_request(stream_info_subject(stream), b"")
-            config, metadata = stream_info["config"], dict(stream_info["config"].get("metadata") or {})
+            config = stream_info["config"]
+            metadata = dict(stream_info["config"].get("metadata") or {})
             metadata.pop(FULL_MARKER_KEY, None)
             if is_full:
                 metadata[FULL_MARKER_KEY] = stream_info["ts"]
@@ -378,7 +379,9 @@ class RepairPolicy:
 
     def record_healthy(self) -> None:
         """Record that the stream has a leader and the consumer is receiving messages."""
-        self._stuck_since, self._majority_since, self._wait_s = None, None, STUCK_S
+        self._stuck_since = None
+        self._majority_since = None
+        self._wait_s = STUCK_S
 
     def should_replace(self, now: float, stream: StreamState | None, on_disk: Sequence[StreamState]) -> bool:
         """Record that the stream is unusable, and return True if it is time to replace it.
@@ -408,7 +411,8 @@ class RepairPolicy:
             return False
         if now - self._stuck_since < self._wait_s or now - self._majority_since < MAJORITY_GRACE_S:
             return False
-        self._stuck_since, self._majority_since = None, None
+        self._stuck_since = None
+        self._majority_since = None
         self._wait_s = min(2 * self._wait_s, MAX_STUCK_S)
         return True
 
@@ -425,7 +429,8 @@ async def run_stream_repair(consumer: DurableConsumer) -> None:
     it. Because this drops the stored messages, the node first waits long enough for an election, and never acts while
     all servers are up.
     """
-    bus, policy = consumer.bus, RepairPolicy()
+    bus = consumer.bus
+    policy = RepairPolicy()
 
     async def state_of(name: str) -> StreamState | None:
         try:

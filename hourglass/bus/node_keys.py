@@ -97,7 +97,8 @@ class Credentials:
         """Read the file again, and use it if it is complete."""
         with suppress(ConfigError):
             latest = Credentials.read(self.file)
-            self.jwt, self.seed = latest.jwt, latest.seed
+            self.jwt = latest.jwt
+            self.seed = latest.seed
 
 
 def check_public_key(text: str) -> str:

@@ -218,7 +218,8 @@ def subject_matches_any(patterns: tuple[str, ...], subject: str) -> bool:
 
 def subject_matches(pattern: str, subject: str) -> bool:
     """Match a subject against a NATS pattern, where `*` matches one token and a final `>` matches one or more."""
-    pattern_tokens, tokens = pattern.split("."), subject.split(".")
+    pattern_tokens = pattern.split(".")
+    tokens = subject.split(".")
     for index, token in enumerate(pattern_tokens):
         if token == ">":
             return len(tokens) > index

@@ -53,7 +53,8 @@ from hourglass.errors import ConfigError
 from hourglass.secrets.files import copy_permissions
 from hourglass.settings.usage_errors import invalid_config_error
 
-SETTINGS, NODES = "bus.yaml", "nodes.yaml"
+SETTINGS = "bus.yaml"
+NODES = "nodes.yaml"
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,7 +191,8 @@ def _write_server_files(
     files: "ServerFiles", keys: Mapping[str, str], former: Mapping[str, str], members: Sequence[BusMember]
 ) -> bool:
     """Write every server's files. Return True if any server must be restarted."""
-    users, users_of = {}, {member.name: [member.name] for member in members}
+    users = {}
+    users_of = {member.name: [member.name] for member in members}
     for member in members:
         users[member.name] = _build_server_user(member, keys[member.name])
         if member.name in former:
@@ -247,7 +249,9 @@ def _delete_node_files(folder: Path) -> None:
         folder.rmdir()
 
 
-MAIN_CONFIG, AUTHORITY_KEY, SEED = "nats.conf", "authority.key", "bus.nk"
+MAIN_CONFIG = "nats.conf"
+AUTHORITY_KEY = "authority.key"
+SEED = "bus.nk"
 CA_VALIDITY = timedelta(days=3_650)
 """Validity of the CA certificate. It is long because a new CA certificate must be copied to every node."""
 SERVER_VALIDITY = timedelta(days=365)
@@ -275,11 +279,9 @@ class ServerFiles:
         """Load the folder's CA, or create one. Raises ConfigError if a user-supplied certificate conflicts with the
         topology.
         """
-        certificate, key, server_certificate = (
-            folder / AUTHORITY,
-            folder / AUTHORITY_KEY,
-            folder / CERTIFICATE,
-        )
+        certificate = folder / AUTHORITY
+        key = folder / AUTHORITY_KEY
+        server_certificate = folder / CERTIFICATE
         if not certificate.exists() and not server_certificate.exists():
             issued = create_certificate_authority(now)
             write_atomically(key, issued.key.decode(), secret=True)

@@ -32,8 +32,12 @@ from hourglass.bus.permissions import (
 )
 from hourglass.bus.topology import Server, Topology
 
-LINKS, USERS, LEAF_KEY = "links.conf", "users.conf", "key.conf"
-CERTIFICATE, KEY, AUTHORITY = "server.pem", "server.key", "authority.pem"
+LINKS = "links.conf"
+USERS = "users.conf"
+LEAF_KEY = "key.conf"
+CERTIFICATE = "server.pem"
+KEY = "server.key"
+AUTHORITY = "authority.pem"
 
 MAIN_TEMPLATE = """\
 # `hourglass bus init` wrote this file once and never changes it: edit it as you like.
@@ -283,7 +287,8 @@ AUTHOR = """\
     ]
   }}
 """
-GUESTS, AGGREGATORS = "GUESTS", "AGGREGATORS"
+GUESTS = "GUESTS"
+AGGREGATORS = "AGGREGATORS"
 ACCOUNT = re.compile(r'^  "?([\w-]+)"? \{$', re.MULTILINE)
 LEAF = """\
 # Written by `hourglass bus init`: change the operator set, not this file.

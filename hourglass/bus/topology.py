@@ -8,7 +8,10 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-PORT, CLUSTER_PORT, LEAF_PORT, MONITOR_PORT = 4222, 6222, 7422, 8222
+PORT = 4222
+CLUSTER_PORT = 6222
+LEAF_PORT = 7422
+MONITOR_PORT = 8222
 ALL_INTERFACES = "0.0.0.0"
 
 

@@ -62,10 +62,8 @@ class CerberusSigner:
         Raises ConfigError(KEY_UNUSABLE) for an invalid public key or an unreadable file.
         """
         public_key = _parse_public_key(config.public_key, backend)
-        api_key, password = (
-            _read_optional_secret(config.api_key_file),
-            _read_optional_secret(config.password_file),
-        )
+        api_key = _read_optional_secret(config.api_key_file)
+        password = _read_optional_secret(config.password_file)
         if not (api_key.isascii() and api_key.isprintable()):
             raise unusable_key_error(
                 f"{config.api_key_file} has no valid API key: it contains unprintable characters."

@@ -136,7 +136,10 @@ class Equivocation:
         self._check_statement("second", self.second, second_digest, backend)
 
     def _check_rounds_conflict(self) -> None:
-        slot, other, first, second = self.slot, self.second_slot, self.first, self.second
+        slot = self.slot
+        other = self.second_slot
+        first = self.first
+        second = self.second
         if slot.kind is not ContractKind.PHASE:
             raise _invalid_evidence(
                 f"Evidence across rounds is not possible for a {slot.kind.value}, which has only one round."

@@ -54,7 +54,8 @@ class KeyAgreement:
 
     def find_unsupported(self, rows: Sequence[Sequence[int]], values: Sequence[int]) -> list[int]:
         """Return the positions of the values that no quorum supports. A row has one reporter's value for each key."""
-        bps, absolute = self.tolerance.bps, self.tolerance.absolute
+        bps = self.tolerance.bps
+        absolute = self.tolerance.absolute
         # This inlines `Distance.allowed_from`, because it runs for every operator and key of every tick.
         is_near = (
             [
@@ -73,9 +74,11 @@ class KeyAgreement:
 
     def settle(self, numbers: Sequence[int], median: int) -> tuple[int, int] | None:
         """Return a key's value and its reporters' median distance from that value, or None if the key is disputed."""
-        stakes, half = self.weights[0], (self.needed[0] + 1) // 2
+        stakes = self.weights[0]
+        half = (self.needed[0] + 1) // 2
         ranked = sorted(zip(numbers, stakes, strict=True))
-        low, high = _first_reaching(ranked, half), _first_reaching(ranked[::-1], half)
+        low = _first_reaching(ranked, half)
+        high = _first_reaching(ranked[::-1], half)
         candidates = [number for number, _ in ranked if low <= number <= high]
         supported = compress(candidates, map(self._is_quorum, self._support(numbers, candidates)))
         value = min(supported, key=lambda number: abs(number - median), default=None)
@@ -100,10 +103,12 @@ class KeyAgreement:
         """
         order = sorted(range(len(numbers)), key=numbers.__getitem__)
         ranges = [(numbers[index], self.tolerance.allowed_from(numbers[index])) for index in order]
-        starts, ends = [seen - gap for seen, gap in ranges], [seen + gap for seen, gap in ranges]
+        starts = [seen - gap for seen, gap in ranges]
+        ends = [seen + gap for seen, gap in ranges]
         sums = [[0, *accumulate(map(column.__getitem__, order))] for column in self.weights]
         for candidate in candidates:
-            first, stop = bisect_left(ends, candidate), bisect_right(starts, candidate)
+            first = bisect_left(ends, candidate)
+            stop = bisect_right(starts, candidate)
             yield [column[stop] - column[first] for column in sums]
 
     def _is_quorum(self, weights: Sequence[int]) -> bool:
@@ -154,7 +159,8 @@ def reduce_keyed(
         if quorum_reached([StakeWeight(sum(column)) for column in columns], table.total_weights, threshold):
             reporters = [report for keys in lists for report in by_list[keys]]
             if tolerance is None:
-                numbers, disputed = _reduce_ids(ids, reporters), list[int]()
+                numbers = _reduce_ids(ids, reporters)
+                disputed = list[int]()
             else:
                 agreement = _agreement_of(reporters, table, threshold, tolerance)
                 numbers, disputed = _reduce_within_tolerance(ids, reporters, agreement)
@@ -262,7 +268,8 @@ def _reduce_within_tolerance(
 ) -> tuple[tuple[list[int], list[int]], list[int]]:
     """Return the values and the confidences of the IDs, and the positions of the disputed IDs."""
     values, confidences = _reduce_ids(ids, reporters)
-    rows, disputed = [_values_of(report.observed, ids) for report in reporters], []
+    rows = [_values_of(report.observed, ids) for report in reporters]
+    disputed = []
     for position in agreement.find_unsupported(rows, values):
         if settled := agreement.settle([row[position] for row in rows], values[position]):
             values[position], confidences[position] = settled
@@ -315,17 +322,23 @@ def _reduce_by_stake(
 
     This loop runs for every key of every tick, so it sorts each column once, in place, and calls no helper.
     """
-    values, confidences, order, last = [], [], [*range(len(stakes))], len(stakes) - 1
+    values = []
+    confidences = []
+    order = [*range(len(stakes))]
+    last = len(stakes) - 1
     for numbers in map(list, zip(*rows, strict=True)):
         order.sort(key=numbers.__getitem__)
-        missing, low = half, -1
+        missing = half
+        low = -1
         for index in order:
             missing -= stakes[index]
             low += 1
             if missing <= 0:
                 break
         # Widen the ranks `low` to `high` by the nearer neighbour, until they hold half of the stake.
-        value, high, missing = numbers[index], low, half - stakes[index]
+        value = numbers[index]
+        high = low
+        missing = half - stakes[index]
         while missing > 0:
             if high == last or (low and value - numbers[order[low - 1]] < numbers[order[high + 1]] - value):
                 low -= 1

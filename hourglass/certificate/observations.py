@@ -71,10 +71,8 @@ def authenticate_observation(
     set_key: SetKey | None,
 ) -> SignedWith | None:
     """Return which of the operator's keys signed the observation for this slot and these inputs, if any did."""
-    signature, authorization = (
-        observation.signature[:SIGNATURE_BYTES],
-        observation.signature[SIGNATURE_BYTES:],
-    )
+    signature = observation.signature[:SIGNATURE_BYTES]
+    authorization = observation.signature[SIGNATURE_BYTES:]
     signer = recover_signer(observation_digest(slot, operator_set, inputs, observation.value), signature)
     if signer is None:
         return None

@@ -130,7 +130,8 @@ def min_quorum_size(weights: Sequence[Sequence[int]], threshold: BasisPoints) ->
 
 
 def _min_signers(column: Sequence[int], threshold: BasisPoints) -> int:
-    total, signed = sum(column), 0
+    total = sum(column)
+    signed = 0
     for count, weight in enumerate(sorted(column, reverse=True), start=1):
         signed += weight
         if not missing_stake(StakeWeight(signed), StakeWeight(total), threshold):
@@ -155,7 +156,8 @@ def check_operator_sets(
     definition: WorkflowDefinition, states: Sequence[OperatorSetState], now: ChainTime
 ) -> tuple[Finding, ...]:
     """Return the findings for every phase. `states[i]` is the state of phase i's operator set."""
-    ends_s, first = latest_ends_s(definition), definition.first_phases
+    ends_s = latest_ends_s(definition)
+    first = definition.first_phases
     findings: list[Finding] = []
     for number, (phase, state, end_s) in enumerate(zip(definition.phases, states, ends_s, strict=True)):
         index = PhaseIndex(number)
@@ -278,7 +280,8 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
     A table must stay valid until the phase's timeout. Shortly before a new table is due, the old table
     may have too little time left. For a stream with `until`, that is an error: anyone can predict when nothing watches.
     """
-    lasts_s, every_s = state.lifetime_s, state.renewed_every_s
+    lasts_s = state.lifetime_s
+    every_s = state.renewed_every_s
     if state.is_own:
         every_s += TRANSPORT_GRACE_S  # A regular refresh waits for cheaper gas.
     left_s = lasts_s - phase.timeout_s
@@ -292,7 +295,8 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
     else:
         remedy = f"ask the set's owner to raise the maximum staleness to {_format_hours(every_s + phase.timeout_s)}"
     renewer = "aggregators refresh them at least" if state.is_own else "EigenLayer publishes new ones"
-    watches, shorter = alarm_plan_of(phase) is not None, "Allow several shorter `attempts`"
+    watches = alarm_plan_of(phase) is not None
+    shorter = "Allow several shorter `attempts`"
     if watches and lasts_s > every_s:
         shorter = f"Nothing would watch then. Set a `timeout` below {_format_hours(lasts_s - every_s)}"
     yield Finding(
@@ -374,7 +378,8 @@ def _check_time_condition(phase: PhaseDefinition, now: ChainTime, ends_s: int) -
 def _check_series_size(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if not PLANS[phase.phase_type].ticks or state.table is None:
         return
-    schedule, operators = tick_schedule_of(phase.metadata, 0, phase.timeout_s), len(state.table.operators)
+    schedule = tick_schedule_of(phase.metadata, 0, phase.timeout_s)
+    operators = len(state.table.operators)
     ticks = 1 if schedule.keeps_latest else schedule.tick_count
     if state.table.curve is CurveType.ECDSA and ticks * operators > MAX_SERIES_SIGNATURES:
         yield Finding(

@@ -71,7 +71,8 @@ def signable_reports(
     base_id = report_id(operator_set, report)
     signable = {base_id: encoded}
     for expiry in valid_expiries(report, now):
-        expiring_id, expiry_word = expiring_report_id(base_id, expiry), expiry.to_bytes(WORD_BYTES, "big")
+        expiring_id = expiring_report_id(base_id, expiry)
+        expiry_word = expiry.to_bytes(WORD_BYTES, "big")
         signable[expiring_id] = encoded + expiry_word
         if definition_hash is not None:
             identifier = report_id_with_definition(expiring_id, definition_hash)

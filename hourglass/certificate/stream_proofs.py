@@ -237,7 +237,8 @@ class SubmittedTick:
 
 def find_ticks(data: bytes, sources: Collection[FeedSource]) -> Iterator[SubmittedTick]:
     """Yield every proof of these streams in one call's data. A tick may occur repeatedly, with different keys."""
-    calldata, hashes = _Calldata(data), set(SIGNED_HASH_PATTERN.findall(data))
+    calldata = _Calldata(data)
+    hashes = set(SIGNED_HASH_PATTERN.findall(data))
     for start in (match.start() for match in OFFSET_PATTERN.finditer(data)):
         for proof in calldata.read_proofs(start):
             for source in sources:
@@ -253,7 +254,8 @@ def find_ticks(data: bytes, sources: Collection[FeedSource]) -> Iterator[Submitt
 
 
 def _as_tick_of(source: FeedSource, proof: StreamProof) -> SubmittedTick:
-    origin, workflow = (source.chain_id, source.state_machine), source.workflow_id(proof.version)
+    origin = (source.chain_id, source.state_machine)
+    workflow = source.workflow_id(proof.version)
     execution = ExecutionId(
         digests.hash_words(*origin, workflow, proof.execution_number, proof.initiator, source.payload_hash)
     )
@@ -294,7 +296,8 @@ class _Calldata:
         array = self._follow(start, 2)
         for index in range(self._number(array, 0)):
             entry = self._follow(array + WORD_BYTES, index)
-            value, confidence = self._number(entry, 1, signed=True), self._number(entry, 2)
+            value = self._number(entry, 1, signed=True)
+            confidence = self._number(entry, 2)
             length = self._number(path := self._follow(entry, 3), 0)
             if length >= self.words_left or confidence >> 64 or not -(2**63) <= value < 2**63:
                 return

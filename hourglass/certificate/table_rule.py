@@ -192,7 +192,8 @@ def _find_fault(table: TableFacts, limits: TableLimits) -> TableFault | None:
         return TableFault.MISSING
     if table.awaits_stake:
         return TableFault.TOO_LITTLE_STAKE
-    age_s, behind_s = table.as_of + limits.needed_s - table.timestamp, table.latest - table.timestamp
+    age_s = table.as_of + limits.needed_s - table.timestamp
+    behind_s = table.latest - table.timestamp
     checks = {
         TableFault.DISABLED: table.is_disabled,
         TableFault.STALE: 0 < table.staleness_s < age_s,

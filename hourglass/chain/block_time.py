@@ -112,11 +112,14 @@ async def first_block_since(chain: HeaderSource, last: Block, timestamp: int, fl
     The search covers the blocks from `floor` to `last`, and returns `last` if no block qualifies. The result is exact,
     so all nodes agree on it. Raises ChainError if the endpoint lacks a header.
     """
-    early, late, step = last, last, SAMPLE_BLOCKS
+    early = last
+    late = last
+    step = SAMPLE_BLOCKS
     while early.timestamp >= timestamp:
         if early.number <= floor:
             return early.number
-        late, early = early, await require_block(chain, max(floor, early.number - step))
+        late = early
+        early = await require_block(chain, max(floor, early.number - step))
         # Search at most eight times deeper per step: endpoints prune old headers, and earlier blocks may have been
         # slower.
         needed = (early.timestamp - timestamp + 1) / max(MIN_BLOCK_S, _mean_block_time_s(early, last))

@@ -57,18 +57,24 @@ class EvmChain(ContractCalls):
         calls = self._calls = ContractCalls(self.rpc, self.chain_id, self.state_machine, self.machine)
         self.followed = calls.followed
         reads = HandlerReads(calls)
-        self.call_batch, self.mined_transaction = reads.call_batch, reads.mined_transaction
-        self.code_at, self.nonce_at, self.simulate_at = reads.code_at, reads.nonce_at, reads.simulate_at
+        self.call_batch = reads.call_batch
+        self.mined_transaction = reads.mined_transaction
+        self.code_at = reads.code_at
+        self.nonce_at = reads.nonce_at
+        self.simulate_at = reads.simulate_at
 
         events = self._event_reader = EventReader(calls, self.scans)
         state = StateReader(
             calls, events.logs_matching, self.eigenlayer, self.aggregator_urls, self.configured_url
         )
-        self.workflow, self.latest_workflow = state.workflow, state.latest_workflow
-        self.hash_only_phases, self.aggregators = state.hash_only_phases, state.aggregators
+        self.workflow = state.workflow
+        self.latest_workflow = state.latest_workflow
+        self.hash_only_phases = state.hash_only_phases
+        self.aggregators = state.aggregators
         self.execution, self.phase = state.execution, state.phase
         self.simulate_phases_after_results = state.simulate_phases_after_results
-        self.operator_table, self.stored_non_signers = state.operator_table, state.stored_non_signers
+        self.operator_table = state.operator_table
+        self.stored_non_signers = state.stored_non_signers
         self.cached_table = state.cached_table
         self.has_own_tables = state.has_own_tables
         self.is_own_verifier = state.is_own_verifier
@@ -79,27 +85,29 @@ class EvmChain(ContractCalls):
         self.block_by_hash = events.block_by_hash
         self.recent_block = events.recent_block
         self.finalized_block_number = events.finalized_block_number
-        self.events, self.events_in_block, self.execution_events = (
-            events.events,
-            events.events_in_block,
-            events.execution_events,
-        )
-        self.other_events, self.other_events_of = events.contract_events, events.contract_events_in_block
-        self.logs, self.transaction_logs, self.logs_matching = (
-            events.logs,
-            events.transaction_logs,
-            events.logs_matching,
-        )
+        self.events = events.events
+        self.events_in_block = events.events_in_block
+        self.execution_events = events.execution_events
+        self.other_events = events.contract_events
+        self.other_events_of = events.contract_events_in_block
+        self.logs = events.logs
+        self.transaction_logs = events.transaction_logs
+        self.logs_matching = events.logs_matching
 
         estimates = self._estimates = GasEstimates(calls)
-        self.estimate_gas, self.build_batch = estimates.estimate_gas, estimates.build_batch
+        self.estimate_gas = estimates.estimate_gas
+        self.build_batch = estimates.build_batch
 
         submission = self._submission = TransactionSubmitter(calls, self.sending)
-        self.next_nonce, self.mined_nonce = submission.next_nonce, submission.mined_nonce
-        self.fees, self.new_storage_slot_gas = submission.fees, submission.new_storage_slot_gas
-        self.send, self.calldata_of = submission.send, submission.calldata_of
+        self.next_nonce = submission.next_nonce
+        self.mined_nonce = submission.mined_nonce
+        self.fees = submission.fees
+        self.new_storage_slot_gas = submission.new_storage_slot_gas
+        self.send = submission.send
+        self.calldata_of = submission.calldata_of
         self.known_verifiers = submission.known_verifiers
-        self.calls_of, self.check_sending = submission.calls_of, submission.check_sending
+        self.calls_of = submission.calls_of
+        self.check_sending = submission.check_sending
 
     @classmethod
     @asynccontextmanager
@@ -123,7 +131,8 @@ class EvmChain(ContractCalls):
         Raises:
             ChainError: With reason CHAIN_UNREACHABLE, WRONG_CHAIN or CONTRACT_MISSING.
         """
-        address, machine = Address.parse(config.state_machine), load_contract("WorkflowStateMachine")
+        address = Address.parse(config.state_machine)
+        machine = load_contract("WorkflowStateMachine")
         async with AsyncExitStack() as stack:
             rpc = await open_endpoints(
                 config, stack, monotonic=monotonic, votes_on_head=votes_on_head, archive=config.archive

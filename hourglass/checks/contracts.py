@@ -215,7 +215,8 @@ class _ContractScanner:
     async def _check_on_chain(
         self, chain: EvmChain, addresses: Iterable[Address], sponsors: Iterable[Address]
     ) -> list[CheckResult]:
-        is_destination, results = chain is not self.source_chain, []
+        is_destination = chain is not self.source_chain
+        results = []
         for address in addresses:
             place = f"{address} on chain {chain.chain_id}" if is_destination else str(address)
             if not await chain.has_code(address):

@@ -82,7 +82,8 @@ async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResul
     The table must be valid on the contract's chain, and readable on the source chain. Each chain decides separately
     whether a table is disabled or too old.
     """
-    latest, operator_set = await trusted.read_latest(), trusted.operator_set
+    latest = await trusted.read_latest()
+    operator_set = trusted.operator_set
     problem = await trusted.grade(latest)
     if problem is not None:
         problem = replace(problem, seen=f"Set {operator_set}: {problem.seen}")

@@ -262,7 +262,8 @@ def _load_command(name: str, entry: CommandEntry) -> Any:
     wrapper = typer.Typer(rich_markup_mode="rich")
     if isinstance(target, typer.Typer):
         for command in target.registered_commands:
-            command.callback, command.cls = to_callback(command.callback), Command
+            command.callback = to_callback(command.callback)
+            command.cls = Command
         wrapper.add_typer(target, name=name, cls=Group, help=entry.summary, no_args_is_help=True)
     else:
         wrapper.command(name=name, cls=Command)(to_callback(target))

@@ -221,7 +221,8 @@ class Client(ReleaseMethods, ServiceMethods):
                     tuple(self._sources.aggregators),
                 )
             else:
-                chain, requests = await stack.enter_async_context(self._network.connect()), None
+                chain = await stack.enter_async_context(self._network.connect())
+                requests = None
             account = resolve_account(self._account, requests)
             sender = None if account is None else self._create_sender(chain, account)
             self._opened = Connection(
@@ -324,8 +325,10 @@ class Client(ReleaseMethods, ServiceMethods):
         """
         from hourglass.operations.declared.connected import keep_declared_feeds
 
-        payer, sources = self._payer, tuple(map(Address.parse, trigger_sources))
-        definition, searches = workflow.compile(), self._network is None
+        payer = self._payer
+        sources = tuple(map(Address.parse, trigger_sources))
+        definition = workflow.compile()
+        searches = self._network is None
         if self._network is None:
             self._require_delivery_contracts(definition)
         definition = await keep_declared_feeds(payer, workflow, definition, search_destinations=searches)
@@ -522,7 +525,8 @@ class Client(ReleaseMethods, ServiceMethods):
         """
         registered = await self._require_registered(workflow, creator, version)
         index = resolve_phase_index(workflow, phase)
-        chosen, follow = chosen_keys(registered.definition.phases[index], keys), version is None
+        chosen = chosen_keys(registered.definition.phases[index], keys)
+        follow = version is None
         proofs = verified_proofs(
             self._connection,
             registered,
@@ -675,7 +679,8 @@ class Client(ReleaseMethods, ServiceMethods):
         if registered is None:
             raise unknown_name_error(f"{creator_address} has registered no workflow {workflow.name!r}.")
         if version is not None:
-            latest, identity = registered.version, (chain.chain_id, chain.state_machine, creator_address)
+            latest = registered.version
+            identity = (chain.chain_id, chain.state_machine, creator_address)
             exists = type(version) is int and 1 <= version <= latest
             registered = (
                 await chain.workflow(workflow_id(*identity, workflow.name, version)) if exists else None

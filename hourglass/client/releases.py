@@ -222,7 +222,8 @@ def _switch_options(
 
 def _finish(switch: "Switch", options: "SwitchOptions", progress: Progress) -> Rollout:
     """Return a switch's outcome, or raise an error in the cases in which the commands exit with one."""
-    digest, remaining = f"0x{switch.digest.hex()}", switch.remaining_steps()
+    digest = f"0x{switch.digest.hex()}"
+    remaining = switch.remaining_steps()
     if switch.has_failed or switch.has_timed_out(options):
         detail = " ".join([f"The rollout of release {digest} is incomplete.", *map(str, remaining)])
         raise ConfigError(Reason.CALL_REFUSED, detail) if switch.has_failed else TimeoutError(detail)

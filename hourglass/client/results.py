@@ -192,8 +192,10 @@ async def follow_results(
     """
     await _wait_for_cursor_block(connection, cursor)
     _, cursor.settled_depth = await connection.poll_until(lambda: _confirmed_head_and_reorg_depth(connection))
-    followed, index = workflow.compile(), resolve_phase_index(workflow, phase)
-    chain, indices_by_execution = connection.confirmed_chain, dict[ExecutionId, tuple[PhaseIndex, ...]]()
+    followed = workflow.compile()
+    index = resolve_phase_index(workflow, phase)
+    chain = connection.confirmed_chain
+    indices_by_execution = dict[ExecutionId, tuple[PhaseIndex, ...]]()
     async with aclosing(
         watch(chain, cursor.first, connection.poll_interval_s, heads=chain.head_notifier)
     ) as events:
@@ -268,7 +270,8 @@ async def _confirm_event(
     Returns None if a reorg removed the event. Raises ChainError(ENDPOINTS_DISAGREE) if the state keeps contradicting
     the event.
     """
-    chain, contradictions = connection.confirmed_chain, 0
+    chain = connection.confirmed_chain
+    contradictions = 0
 
     async def look() -> tuple[tuple[ExecutionView, Block] | None] | None:
         nonlocal contradictions

@@ -95,7 +95,8 @@ class ServiceMethods(ABC):
             (schedule,) = await client.create_schedules(oracle, deposit="0.5")
             ```
         """
-        payer, starts = self._payer, WorkflowStartRules.from_workflow(workflow)
+        payer = self._payer
+        starts = WorkflowStartRules.from_workflow(workflow)
         if not starts:
             raise invalid_config_error(
                 f"{workflow.name!r} declares no schedule: call its `every` method first."
@@ -204,7 +205,8 @@ class ServiceMethods(ABC):
             starters=tuple(map(Address.parse, starters)),
             allows_trigger_sources=allow_trigger_sources,
         )
-        payer, registered = self._payer, await self._require_registered(workflow, creator)
+        payer = self._payer
+        registered = await self._require_registered(workflow, creator)
         if payer.network.chain.deliveries is None:
             raise invalid_config_error("Pass the address of the Deliveries contract as `deliveries`.")
         async with open_site(payer, chain) as site:
@@ -281,7 +283,8 @@ class ServiceMethods(ABC):
         for name, given in (("max_change", max_change), ("max_age", max_age), ("stale_after", stale_after)):
             if isinstance(given, str) and (problem := explain_bare_duration(given)):
                 self._payer.progress.warn(f"`{name}` {problem}.")
-        payer, registered = self._payer, await self._require_registered(workflow, creator)
+        payer = self._payer
+        registered = await self._require_registered(workflow, creator)
         definition = registered.definition.phases[index]
         default_age_s = DEFAULT_MAX_AGE_S if definition.is_stream else 0
         if not definition.is_stream and phase.result_type.python_type is not int:

@@ -4,8 +4,10 @@ import re
 from decimal import Decimal
 from fractions import Fraction
 
-ETHER_DECIMALS, GWEI_DECIMALS = 18, 9
-WEI_PER_ETHER, WEI_PER_GWEI = 10**18, 10**9
+ETHER_DECIMALS = 18
+GWEI_DECIMALS = 9
+WEI_PER_ETHER = 10**18
+WEI_PER_GWEI = 10**9
 UNITS = {"": 0, "wei": 0, "gwei": 9, "nano": 9, "nanoether": 9, "ether": 18}
 """The decimals of each unit, under Foundry's names."""
 NUMBER = re.compile(

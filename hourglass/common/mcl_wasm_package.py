@@ -21,7 +21,8 @@ EMBEDDED_MODULE = rb"'(AGFzbQ[^']+)'"
 def search_prefixes() -> tuple[Path, ...]:
     """Return the folders that may hold `MODULE_FILE`. New installations go into the first folder."""
     # The clone, or the site-packages folder. Outside a virtual environment, `sys.prefix` usually belongs to root.
-    beside_package, environment = Path(__file__).parents[2], Path(sys.prefix)
+    beside_package = Path(__file__).parents[2]
+    environment = Path(sys.prefix)
     return (beside_package, environment) if sys.prefix == sys.base_prefix else (environment, beside_package)
 
 

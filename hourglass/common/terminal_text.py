@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass
 
-C0, DELETE, C1 = range(0x20), 0x7F, range(0x80, 0xA0)
+C0 = range(0x20)
+DELETE = 0x7F
+C1 = range(0x80, 0xA0)
 BIDI_CONTROLS, LINE_SEPARATORS = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
 """Unicode characters that can disturb terminal output: controls that change the text direction, and line separators."""
 CONTROL_CHAR_REPLACEMENTS = {

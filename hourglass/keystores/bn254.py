@@ -127,16 +127,15 @@ def write_keystore(
     """Encrypt a key as a keystore. `salt` (32 bytes) and `iv` (16 bytes) must be random; other lengths raise
     ValueError.
     """
-    plaintext, public = (
-        secret.scalar.to_bytes(KEY_BYTES, "big"),
-        secret.public_key(backend).g2.to_bytes().hex(),
-    )
+    plaintext = secret.scalar.to_bytes(KEY_BYTES, "big")
+    public = secret.public_key(backend).g2.to_bytes().hex()
     match kind:
         case Bn254Keystore.EIP2335:
             crypto = _encrypt_eip2335(plaintext, password, salt, iv, scrypt_n)
             key_fields = {"pubkey": public, "path": ""}
         case Bn254Keystore.LEGACY:
-            crypto, key_fields = encrypt_v3(plaintext, password, salt, iv, scrypt_n), {"publicKey": public}
+            crypto = encrypt_v3(plaintext, password, salt, iv, scrypt_n)
+            key_fields = {"publicKey": public}
     keystore = {
         "crypto": crypto,
         **key_fields,
@@ -160,7 +159,9 @@ def _encrypt_eip2335(secret: bytes, password: str, salt: bytes, iv: bytes, scryp
 
 
 def _decrypt_eip2335(crypto: Mapping[str, Any], password: str) -> bytes:
-    cipher, checksum, kdf = crypto["cipher"], crypto["checksum"], crypto["kdf"]
+    cipher = crypto["cipher"]
+    checksum = crypto["checksum"]
+    kdf = crypto["kdf"]
     check_supported("cipher", cipher["function"], CIPHER)
     check_supported("checksum", checksum["function"], Checksum.SHA256.value)
     stored = (Checksum.SHA256, checksum["message"])
@@ -195,7 +196,8 @@ def _check_curve(keystore: Mapping[str, Any]) -> None:
 
 def _check_public_key(stored: str, computed: PublicKey) -> None:
     declared = stored.removeprefix("0x").lower()
-    g1, g2 = computed.g1.to_bytes().hex(), computed.g2.to_bytes().hex()
+    g1 = computed.g1.to_bytes().hex()
+    g2 = computed.g2.to_bytes().hex()
     # The checksum does not cover the IV, so only this comparison detects a file that decrypts to the wrong key.
     in_decimal = f"e([{computed.g1.x},{computed.g1.y}])"
     if declared not in (g2, g1, computed.key_data.hex(), compress_point(computed.g1).hex(), in_decimal):

@@ -85,7 +85,8 @@ def decrypt(
 ) -> bytes:
     """Decrypt the secret. Raises ConfigError(KEY_UNUSABLE), or one of `MALFORMED_ERRORS` for a malformed field."""
     # Some writers treat the iv as a number, and lose its leading zeros.
-    encrypted, iv_bytes = from_hex(ciphertext), from_hex(iv).rjust(IV_BYTES, b"\0")
+    encrypted = from_hex(ciphertext)
+    iv_bytes = from_hex(iv).rjust(IV_BYTES, b"\0")
     if not 0 < len(encrypted) <= MAX_SECRET_BYTES or len(iv_bytes) != IV_BYTES:
         raise ValueError("the ciphertext or iv has an invalid length")
     key = derive_key(kdf, parameters, password)
@@ -138,7 +139,8 @@ def derive_key(kdf: str, parameters: Mapping[str, Any], password: bytes) -> byte
 
     Raises ConfigError(KEY_UNUSABLE) for parameters out of bounds, or one of `MALFORMED_ERRORS` for a malformed field.
     """
-    salt, length = from_hex(parameters["salt"]), _positive_int_parameter(parameters, "dklen")
+    salt = from_hex(parameters["salt"])
+    length = _positive_int_parameter(parameters, "dklen")
     _check_bound("salt", len(salt), MAX_SALT_BYTES)
     _check_bound("derived key", length, MAX_DERIVED_BYTES)
     if length < KEY_BYTES:

@@ -193,7 +193,8 @@ def _publish_tables(
     for operator_set in sets:
         script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", operator_set, max_staleness_s)
     for registration, reference in members:
-        key, weights = registration.key(reference), registration.weights[reference]
+        key = registration.key(reference)
+        weights = registration.weights[reference]
         _register_operator(
             script, table, registration.address, key, local_operator_set_id(reference), weights
         )
@@ -389,7 +390,8 @@ async def deploy_mailbox(
     script.call(MAILBOX, mailbox, SETUP_GAS, "initialize", admin, 0, admin)
     for operator_set, task_terms in terms.items():
         hook = script.deploy("FlatFeeHook", task_terms.fee)
-        set_struct, config = (str(operator_set.avs), operator_set.number), task_terms.as_tuple(hook)
+        set_struct = (str(operator_set.avs), operator_set.number)
+        config = task_terms.as_tuple(hook)
         script.call(MAILBOX, mailbox, SETUP_GAS, "setExecutorOperatorSetTaskConfig", set_struct, config)
     await script.run()
     return mailbox

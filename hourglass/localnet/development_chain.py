@@ -181,7 +181,8 @@ async def keep_mining(chain: DevelopmentChain) -> None:
     rehashes its whole state for every block. Mining then switches to batches, with at most twenty blocks per second.
     Nothing is mined while other code has disabled automine.
     """
-    last, quiet = await chain.head_number(), 0
+    last = await chain.head_number()
+    quiet = 0
     while True:
         await asyncio.sleep(MINING_POLL_S)
         with suppress(ChainError):  # a test may have stopped the chain for a while
@@ -190,12 +191,14 @@ async def keep_mining(chain: DevelopmentChain) -> None:
             is_due = head - last >= BATCH_THRESHOLD_BLOCKS or quiet >= MAX_IDLE_POLLS
             if is_due and await chain.request("anvil_getAutomine") and chain.mode_changes == changes:
                 await (chain.mine() if quiet else _mine_in_batches(chain))
-                head, quiet = await chain.head_number(), 0
+                head = await chain.head_number()
+                quiet = 0
             last = head
 
 
 async def _mine_in_batches(chain: DevelopmentChain) -> None:
-    changes, idle = chain.mode_changes + 1, 0
+    changes = chain.mode_changes + 1
+    idle = 0
     await chain.set_automine(False)
     while idle < MAX_IDLE_BATCHES:
         await asyncio.sleep(BATCH_INTERVAL_S)

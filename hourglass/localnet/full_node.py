@@ -29,7 +29,8 @@ async def serve_full_node(archive: RpcConnection, table_registry: str) -> AsyncI
     """
 
     async def reply(call: dict[str, Any]) -> dict[str, Any]:
-        method, parameters = call["method"], call.get("params") or []
+        method = call["method"]
+        parameters = call.get("params") or []
         outcome: dict[str, Any] = {"error": PRUNED}
         try:
             if not await _is_pruned(archive, table_registry, method, parameters):

@@ -112,7 +112,8 @@ def _operator_set_settings(deployment: Deployment, operator_set: OperatorSetRef)
 
 def encrypt_lightly(secret: SecretKey, password: str) -> str:
     """Return a keystore that opens at once, and therefore protects nothing."""
-    salt, iv = secrets.token_bytes(32), secrets.token_bytes(16)
+    salt = secrets.token_bytes(32)
+    iv = secrets.token_bytes(16)
     return write_keystore(secret, password, salt, iv, default_backend(), scrypt_n=LIGHT_SCRYPT_N).decode()
 
 

@@ -119,7 +119,8 @@ class ForkedNode:
         finally:
             os.close(output_write_fd)
             os.close(exit_write_fd)
-        loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
+        loop = asyncio.get_running_loop()
+        reader = asyncio.StreamReader()
         transport, _ = await loop.connect_read_pipe(
             lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(output, "rb", 0)
         )

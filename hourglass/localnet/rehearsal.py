@@ -109,10 +109,12 @@ class Rehearsal:
         chains mine each transaction at once.
         """
         self._confirmations = 1
-        self._mines_at_once, stake_s = not block_s, block_s or IDLE_BLOCK_S
+        self._mines_at_once = not block_s
+        stake_s = block_s or IDLE_BLOCK_S
         await self._set_automine(self._mines_at_once)
         destination_blocks = ceil(stake_s / DESTINATION_BLOCK_S)
-        step_s, clock = stake_s / destination_blocks, asyncio.get_running_loop().time
+        step_s = stake_s / destination_blocks
+        clock = asyncio.get_running_loop().time
         while True:
             for _ in range(destination_blocks):
                 await asyncio.sleep(step_s - clock() % step_s)
@@ -197,7 +199,8 @@ class Rehearsal:
     async def _publish_bn254(self, key: SetKey, info: Any, staleness_s: int, block: int) -> int:
         # Nodes rebuild the table from this block's state, also after a later table while an execution still uses it.
         self._histories[0].kept_blocks.add(block)
-        timestamp, verifier = await self._next_timestamp(), Address.parse(str(self.addresses.bn254_verifier))
+        timestamp = await self._next_timestamp()
+        verifier = Address.parse(str(self.addresses.bn254_verifier))
         for chain in self.chains:
             script = await DeploymentScript.for_account(chain, chain.accounts[0])
             script.call(BN254_TABLES, verifier, SETUP_GAS, "store", key, info, timestamp, block, staleness_s)

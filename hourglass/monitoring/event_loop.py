@@ -33,11 +33,9 @@ class EventLoopLag:
     def record(self, lag_s: float, now: float) -> None:
         """Record a lag sample."""
         if now >= self._window_end:
-            self._previous_max, self._current_max, self._window_end = (
-                self._current_max or 0.0,
-                0.0,
-                now + WINDOW_S,
-            )
+            self._previous_max = self._current_max or 0.0
+            self._current_max = 0.0
+            self._window_end = now + WINDOW_S
         self._current_max = max(self._current_max or 0.0, lag_s)
 
     @contextmanager

@@ -146,7 +146,8 @@ class CommonMetrics:
     @classmethod
     def for_node(cls, node: str) -> "CommonMetrics":
         """Define the common metrics for a node type. `node` is "agent" or "aggregator"."""
-        name, gauge = f"hourglass_{node}", MetricType.GAUGE
+        name = f"hourglass_{node}"
+        gauge = MetricType.GAUGE
         return cls(
             Metric(
                 f"{name}_build_info",
@@ -224,7 +225,8 @@ class MetricsExporter:
         return [family for family in found if family is not None]
 
     def _common_metric_families(self, checks: Mapping[tuple[str, ...], float]) -> Iterator[Family]:
-        common, head = self.common, self.dependencies.head
+        common = self.common
+        head = self.dependencies.head
         yield common.build.with_samples({(__version__, platform.python_version()): 1})
         yield common.setting.with_samples({(name,): value for name, value in numeric_settings(self.settings)})
         yield common.check.with_samples(checks)

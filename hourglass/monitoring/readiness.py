@@ -178,7 +178,8 @@ class Readiness:
         return {check.name: failure for check, failure in zip(self._checks, found, strict=True)}
 
     async def _run(self, check: ReadinessCheck, reuse: float) -> HourglassError | None:
-        now, value = asyncio.get_running_loop().time(), check.depends_on()
+        now = asyncio.get_running_loop().time()
+        value = check.depends_on()
         if check.name in self._passed:
             passed_at, passed_with = self._passed[check.name]
             if now < passed_at + reuse * check.reuse_for_s and value == passed_with:

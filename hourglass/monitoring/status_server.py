@@ -178,8 +178,11 @@ async def serve_application(application: web.Application, listener: Listener) ->
     runner.server.request_handler = partial(refuse_complex_targets, runner.server.request_handler)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(runner.cleanup)
-        loop, host, port = asyncio.get_running_loop(), listener.address.host, listener.address.port
-        protocol, pause_s = partial(_accept_connection, runner, listener, {}), listener.accept_pause_s
+        loop = asyncio.get_running_loop()
+        host = listener.address.host
+        port = listener.address.port
+        protocol = partial(_accept_connection, runner, listener, {})
+        pause_s = listener.accept_pause_s
         try:
             listening = await loop.create_server(protocol, host, port, start_serving=not pause_s)
             stack.callback(listening.close)
@@ -371,7 +374,8 @@ class LimitedConnection(asyncio.Protocol):
 
     def __init__(self, http: asyncio.Protocol, transports: dict[object, asyncio.Transport]) -> None:
         """Wrap aiohttp's protocol. While the socket is open, `transports` maps that protocol to its transport."""
-        self._http, self._transports = http, transports
+        self._http = http
+        self._transports = transports
         self._unanswered = bytearray()
         self._lines = 0
         self._closing: asyncio.TimerHandle | None = None

@@ -16,7 +16,8 @@ async def read_consumer(
     payer: Payer, version: RegisteredWorkflow, index: PhaseIndex, chain_id: int
 ) -> Consumer | None:
     """Return the consumer of a version's phase on a chain. Raises ConfigError or ChainError."""
-    chain, config = payer.chain, payer.network.chain
+    chain = payer.chain
+    config = payer.network.chain
     if chain_id == chain.chain_id:
         if deliveries := await open_deliveries(chain, config):
             return await deliveries.get_consumer(version.workflow_id, index)
@@ -36,7 +37,9 @@ async def read_consumers(
 
     Without `search_destinations`, only the network's chains are read.
     """
-    chain, config, identifier = reader.chain, reader.network.chain, version.workflow_id
+    chain = reader.chain
+    config = reader.network.chain
+    identifier = version.workflow_id
     destinations = [other.chain_id for other in reader.network.chains]
     if search_destinations:
         destinations += await find_unlisted_destinations(reader, identifier)
@@ -95,7 +98,8 @@ async def find_consumer_changes(
     """Return the chain and a description of each consumer that a registration would disconnect or change."""
     if (latest := await payer.chain.latest_workflow(payer.address, definition.name)) is None:
         return []
-    slots, changes = consumer_slots(definition, payer.chain.chain_id), []
+    slots = consumer_slots(definition, payer.chain.chain_id)
+    changes = []
     kept = {(chain_id, consumer.account): consumer for (_, chain_id), consumer in slots.items()}
     for (index, chain_id), current in (await read_consumers(payer, latest, search_destinations)).items():
         # Phases that share a consumer have their own gas limits.

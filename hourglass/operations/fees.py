@@ -65,7 +65,8 @@ async def plan_start_payment(
         ChainError: A request failed, or the pricer rejects the start.
     """
     chain = vault.chain
-    phases, at_cost = len(workflow.definition.phases), await AtCostVault.at(chain, vault.address)
+    phases = len(workflow.definition.phases)
+    at_cost = await AtCostVault.at(chain, vault.address)
     if at_cost is not None and max_fee is None and await at_cost.budget(account):
         base_fee_wei = (await chain.fees()).base_fee_wei
         try:
@@ -79,9 +80,11 @@ async def plan_start_payment(
         text = f"about {ETHER.format_amount(locked)} of the balance is locked. What is not used returns."
         return StartPayment(Price(None, 0), text)
     price = await vault.quote(workflow.workflow_id, account, payload, phases)
-    deposit_wei, warning = 0, ""
+    deposit_wei = 0
+    warning = ""
     if at_cost is not None:
-        terms, base_fee_wei = await at_cost.terms(), (await chain.fees()).base_fee_wei
+        terms = await at_cost.terms()
+        base_fee_wei = (await chain.fees()).base_fee_wei
         fees_wei = price.amount - terms.gas_deposit * phases
         deposit_wei, warning = _size_gas_deposit(terms, phases, fees_wei, base_fee_wei, max_fee)
         price = Price(price.token, fees_wei + deposit_wei)
@@ -123,7 +126,8 @@ def _size_gas_deposit(
 
 
 async def _explain_shortage(vault: AtCostVault, account: Address, cause: RevertedError) -> ConfigError:
-    standing, show = await vault.account(account), ETHER.format_amount
+    standing = await vault.account(account)
+    show = ETHER.format_amount
     problems = {
         "BalanceTooLow": f"its balance of {show(standing.balance)} is too low",
         "BudgetSpent": f"it has spent {show(standing.spent_today)} of today's budget of {show(standing.budget)}",

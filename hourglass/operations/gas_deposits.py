@@ -133,7 +133,8 @@ def check_relayers(relayers: Relayers) -> Relayers:
 
 async def warn_about_unfunded_relayers(payer: Payer, relayers: Sequence[Address]) -> None:
     """Name the relayers without ether. An aggregator may use an account on this chain that no contract lists."""
-    chain, head = payer.chain, await payer.chain.head()
+    chain = payer.chain
+    head = await payer.chain.head()
     if unfunded := [str(relayer) for relayer in relayers if not await chain.balance_at(relayer, head)]:
         payer.progress.warn(
             f"These relayers have no ether on chain {chain.chain_id}: {', '.join(unfunded)}. An aggregator that "

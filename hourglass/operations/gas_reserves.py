@@ -48,7 +48,8 @@ async def is_replaced(site: DeploymentSite, target: Address, is_left: bool) -> b
 
 async def read_pushed_keys(source: Chain, chain: Chain, feed: Address) -> frozenset[bytes]:
     """Return the keys in the `deliver_when` of a guarded feed's latest workflow version. Raises ChainError."""
-    latest, index = await read_latest_version(source, chain, feed), await read_view(chain, feed, "phaseIndex")
+    latest = await read_latest_version(source, chain, feed)
+    index = await read_view(chain, feed, "phaseIndex")
     phases = () if latest is None else latest.definition.phases
     if index is None or index >= len(phases) or not phases[index].is_stream:
         return frozenset()

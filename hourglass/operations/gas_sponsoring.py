@@ -67,7 +67,8 @@ async def set_gas_terms(
     price_wei = max_gas_price_wei or before.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI
     if relayers is None:
         # Terms that exist always have a gas price.
-        relayers, pays_aggregators = await deposits.relayers(payer.address), not before.max_gas_price
+        relayers = await deposits.relayers(payer.address)
+        pays_aggregators = not before.max_gas_price
     if pays_aggregators:
         relayers = await add_aggregators(deposits, await connect_source(), relayers)
     await send_terms(payer, deposits.address, per_day_wei, price_wei, check_relayers(relayers))
@@ -81,7 +82,9 @@ async def cover_target(
 
     Raises ConfigError if the address has no contract, or cannot have the requested reserve. Raises ChainError.
     """
-    max_gas, interval_s, reserve_wei = options.max_gas, options.interval_s, options.reserve_wei
+    max_gas = options.max_gas
+    interval_s = options.interval_s
+    reserve_wei = options.reserve_wei
     if not await payer.chain.has_code(address):
         raise invalid_config_error(
             f"Chain {payer.chain.chain_id} has no contract at {address}: check --chain."
@@ -117,7 +120,8 @@ async def withdraw_gas(payer: Payer, amount_wei: int | None, recipient: Address)
 
     None withdraws everything. Raises ConfigError if the deposits hold less than the amount. Raises ChainError.
     """
-    head, wei = await payer.chain.head(), WHOLE_BALANCE if amount_wei is None else amount_wei
+    head = await payer.chain.head()
+    wei = WHOLE_BALANCE if amount_wei is None else amount_wei
     balances = {
         contract: (await GasDeposits(payer.chain, head, contract).account(payer.address)).balance
         for contract in (*EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)
@@ -175,7 +179,8 @@ async def _check_if_new(payer: Payer, deposits: GasDeposits, sponsor: Address) -
 
 async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: ConnectSource) -> None:
     """Give this release's contract the covered contracts, reserves and terms of an earlier one."""
-    account, targets = await earlier.account(payer.address), await earlier.targets(payer.address)
+    account = await earlier.account(payer.address)
+    targets = await earlier.targets(payer.address)
     for address, target in targets.items():
         await send_to_deposits(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
     feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
@@ -187,7 +192,8 @@ async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: Connec
         if reserve.is_set:
             by_hand = await earlier.is_chosen(payer.address, address, reserve)
             await set_reserve(payer, GAS_DEPOSITS, address, reserve, by_hand)
-    relayers, source = await earlier.relayers(payer.address), await connect_source()
+    relayers = await earlier.relayers(payer.address)
+    source = await connect_source()
     # A move must not change who is paid today.
     if source.chain_id == payer.chain.chain_id and set(await source.aggregators()) <= set(account.relayers):
         relayers = await add_aggregators(GasDeposits(payer.chain, earlier.block), payer.chain, relayers)

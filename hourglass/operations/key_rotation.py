@@ -54,7 +54,8 @@ class KeyRotation:
             return [self.keys.build_deregister_call()]
         if step is not KeyChangeStep.EXCHANGE:
             return []
-        keys, signer = self.keys, LocalBlsSigner(self.new, default_backend())
+        keys = self.keys
+        signer = LocalBlsSigner(self.new, default_backend())
         registration_args = keys.registrar, keys.chain.chain_id, keys.operator, keys.operator_set
         return await keys.build_key_rotation_calls(
             state, bn254_registration(*registration_args, signer), self.public_key

@@ -90,7 +90,8 @@ async def register(
             (VERSION_NOT_TRUSTED).
         ChainError: An RPC request or a transaction failed.
     """
-    chain, sender = payer.chain, payer.sender
+    chain = payer.chain
+    sender = payer.sender
     deliveries = await deliveries_client_or_none(definition, chain, payer.network.chain)
     reports = await reports_client_or_none(definition, chain, payer.network.chain)
     consumers = b"".join(consumer.account for consumer in definition.consumers.values())
@@ -118,14 +119,19 @@ async def register(
             and is_already_registered(latest, definition, trigger_sources)
             and (gas_used := await sync_hash_only_phases(sender, latest.workflow_id, definition)) is not None
         ):
-            version, is_new, fee = latest, False, ""
+            version = latest
+            is_new = False
+            fee = ""
             destinations = [other.chain_id for other in payer.network.chains]
             if search_destinations:
                 destinations += await find_unlisted_destinations(payer, latest.workflow_id)
         else:
             value_wei, fee = await _prepare_fee(payer, max_fee)
             registered = await register_next(sender, definition, trigger_sources, value_wei)
-            version, is_new, gas_used, destinations = registered.event, True, registered.gas_used, []
+            version = registered.event
+            is_new = True
+            gas_used = registered.gas_used
+            destinations = []
         gas_used += await set_consumers(sender, deliveries, version.workflow_id, definition)
         gas_used += await set_remote_consumers(sender, reports, version.workflow_id, definition, destinations)
         gas_used += await sponsor_deliveries(payer, definition)

@@ -42,7 +42,8 @@ async def recent_starts(
     chain: EvmChain, versions: Collection[RegisteredWorkflow], progress: Progress
 ) -> AsyncIterator[tuple[LoggedEvent, WorkflowExecutionStarted]]:
     """Yield the starts of these versions since `earliest_start`, oldest first, each with its position on the chain."""
-    since, ids = await earliest_start(chain, versions), [version.workflow_id for version in versions]
+    since = await earliest_start(chain, versions)
+    ids = [version.workflow_id for version in versions]
     async for logged in events_since(chain, since, "WorkflowExecutionStarted", (None, ids), progress):
         if isinstance(logged.event, WorkflowExecutionStarted):
             yield logged, logged.event

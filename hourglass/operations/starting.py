@@ -27,7 +27,8 @@ async def start(
     operator table cannot currently certify results.
     """
     await require_valid_tables(chain, workflow)
-    vault, value_wei = await FeeVault.find(chain), 0
+    vault = await FeeVault.find(chain)
+    value_wei = 0
     if vault is not None:
         payment = await plan_start_payment(vault, workflow, sender.account.address, payload, max_fee)
         value_wei = await pay_for_start(sender, vault, payment, progress or Progress(), vault.address)
@@ -45,6 +46,7 @@ async def start_workflow(
 
 async def start_own_workflow(connection: Connection, name: str, payload: bytes) -> ExecutionId | None:
     """Start the latest version of one of the account's workflows as `start` does. Return None if there is none."""
-    chain, sender = connection.chain, connection.required_sender
+    chain = connection.chain
+    sender = connection.required_sender
     workflow = await chain.latest_workflow(sender.account.address, name)
     return None if workflow is None else await start(chain, sender, workflow, payload)

@@ -122,11 +122,14 @@ class StreamVerifier:
 
     async def check(self, proof: StreamProof) -> None:
         """Verify a proof. Raises RefusedError(CERTIFICATE_REJECTED) if it is invalid, or ChainError if a read fails."""
-        chain, workflow, index = self.chain, self.registered, self.phase_index
+        chain = self.chain
+        workflow = self.registered
+        index = self.phase_index
         if proof.version != workflow.version:
             detail = f"The value is from version {proof.version} of the workflow, not {workflow.version}."
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
-        signed, format = proof.signed, stream_format_of(workflow.definition.phases[index].metadata)
+        signed = proof.signed
+        format = stream_format_of(workflow.definition.phases[index].metadata)
         if signed.format is not format or signed.definition_hash not in (b"", workflow.definition_hash):
             detail = (
                 f"The value was not signed for the workflow's definition, 0x{workflow.definition_hash.hex()}."
@@ -138,7 +141,8 @@ class StreamVerifier:
         view = await self._read_phase_view(execution, proof.attempt)
         table = await chain.operator_table(view.operator_set, view.reference_timestamp)
         await asyncio.to_thread(proof.check, source, table, view.consensus_threshold, default_backend())
-        required, total = workflow.definition.phases[index].required_stake, table.total_weights[0]
+        required = workflow.definition.phases[index].required_stake
+        total = table.total_weights[0]
         if total < required:
             detail = f"The value's operator table holds {total:,} stake, and the phase requires {required:,}."
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
@@ -259,7 +263,8 @@ def decode_streamed(
 ) -> Streamed[Any]:
     """Decode a verified proof's value. Raises ValueError if the value does not have this type."""
     signed = proof.signed
-    signed_at, is_keyed = datetime.fromtimestamp(signed.time, UTC), signed.format is StreamFormat.KEYED
+    signed_at = datetime.fromtimestamp(signed.time, UTC)
+    is_keyed = signed.format is StreamFormat.KEYED
     if is_keyed != (value_type is KEYED):
         raise ValueError(f"version {proof.version} of the stream does not produce {value_type.name}")
     if not is_keyed:
@@ -307,7 +312,8 @@ async def verified_proofs(
     # Imported lazily: aiohttp takes about 0.1 s to import, and most programs use no streams.
     import aiohttp
 
-    definition, urls = registered.definition.phases[phase_index], connection.sources.aggregators
+    definition = registered.definition.phases[phase_index]
+    urls = connection.sources.aggregators
     if not definition.is_stream:
         detail = f'Phase {definition.name!r} is not a stream: it needs keep="latest".'
         raise invalid_config_error(detail)
@@ -320,7 +326,8 @@ async def verified_proofs(
         raise invalid_config_error(f"`max_age` must be a positive number of seconds, not {max_age!r}.")
     if not urls:
         raise invalid_config_error("Streams need at least one URL in `aggregators`.")
-    token, latest = connection.sources.token, _LatestValue(registered.version)
+    token = connection.sources.token
+    latest = _LatestValue(registered.version)
     # A small compressed response can take seconds to inflate.
     headers = {"Accept-Encoding": "identity"} | ({"Authorization": f"Bearer {token}"} if token else {})
     timeout = aiohttp.ClientTimeout(total=None, connect=RECONNECT_DELAY_S * 5, sock_read=READ_TIMEOUT_S)
@@ -423,7 +430,9 @@ class _Readers:
 
     async def _read_aggregator(self, base_url: str, checks: StreamVerifier) -> None:
         """Read and verify one version's values from one aggregator, reconnecting indefinitely."""
-        registered, latest, last_error = checks.registered, self.latest, ""
+        registered = checks.registered
+        latest = self.latest
+        last_error = ""
         url = f"{base_url}/streams/0x{registered.workflow_id.hex()}/events"
         query = {"phase": self.phase_name, "payload": "0x" + self.payload.hex()}
         if self.keys is not None:
@@ -442,7 +451,8 @@ class _Readers:
                 last_error = error
 
         while True:
-            params, is_chain_refused = query if is_chain_refused else preferred, False
+            params = query if is_chain_refused else preferred
+            is_chain_refused = False
             try:
                 # A redirect would let the aggregator send this process's requests to any address.
                 async with self.session.get(url, params=params, allow_redirects=False) as response:
@@ -451,7 +461,8 @@ class _Readers:
                         raise ValueError(await _explain_status(response))
                     explained_at = None
                     async for line in response.content:
-                        began, parsing_s = time.thread_time(), 0.0
+                        began = time.thread_time()
+                        parsing_s = 0.0
                         if line.startswith(SSE_NO_VALUE_PREFIX) and explained_at != latest.time:
                             explained_at = latest.time
                             warn(_explain_no_value(line, self.payload))
@@ -476,7 +487,8 @@ class _Readers:
         """
         if len(proof.keyed) >= len(self.keys or ()) or len(self.connection.sources.aggregators) == 1:
             return proof
-        task, tick = asyncio.current_task(), (proof.version, proof.signed.time)
+        task = asyncio.current_task()
+        tick = (proof.version, proof.signed.time)
         self._held[task] = proof
         try:
             await asyncio.sleep(MISSING_KEY_GRACE_S)

@@ -73,13 +73,15 @@ async def send_as_owner(
             await precondition()
         receipts = [await payer.send(call) for call in calls]
         return OwnerStep("done", receipts[-1] if receipts else None)
-    chain, timelock = payer.chain, await Timelock.find(payer.chain, owner)
+    chain = payer.chain
+    timelock = await Timelock.find(payer.chain, owner)
     if timelock is None:
         raise invalid_config_error(
             f"On chain {chain.chain_id}, only {owner} may do this, and the account is {payer.address}. Pass that "
             f"account's key with --key, or, if it is a Safe, pass --safe {owner}."
         )
-    due, receipt = await timelock.next_calls(calls), None
+    due = await timelock.next_calls(calls)
+    receipt = None
     if due.schedule is not None:
         if not await timelock.has_role("PROPOSER_ROLE", payer.address):
             raise invalid_config_error(

@@ -46,7 +46,8 @@ async def load_target_phase(chain: EvmChain, execution_id: ExecutionId, phase: s
     """
     workflow = await fetch_execution_workflow(chain, execution_id)
     index = resolve_phase(workflow.definition, phase)
-    definition, view = workflow.definition.phases[index], await chain.phase(execution_id, index)
+    definition = workflow.definition.phases[index]
+    view = await chain.phase(execution_id, index)
     if view is None or not definition.trigger_condition:
         raise ConfigError(
             Reason.NOT_WAITING,
@@ -59,7 +60,9 @@ async def load_target_phase(chain: EvmChain, execution_id: ExecutionId, phase: s
 
 def approval_slot(chain: EvmChain, target: TargetPhase) -> Slot:
     """Return the slot that an approval of the phase's latest attempt signs."""
-    execution, phase, attempt = target.execution_id, target.phase_index, target.view.attempt
+    execution = target.execution_id
+    phase = target.phase_index
+    attempt = target.view.attempt
     return Slot(chain.chain_id, chain.state_machine, execution, phase, attempt, Tick(0), Round(0))
 
 

@@ -143,7 +143,8 @@ def resolved_contract_addresses(chain_id: int) -> dict[Path, dict[str, Address]]
 @contextmanager
 def unrecorded_lookups() -> Iterator[None]:
     """Forget the block's lookups afterwards, because its workflow is only inspected."""
-    returned, requested = dict(_returned_addresses), set(requested_contracts)
+    returned = dict(_returned_addresses)
+    requested = set(requested_contracts)
     try:
         yield
     finally:
@@ -214,7 +215,8 @@ def temporary_addresses(
         ):  # the user may be editing the file
             entries = json.loads(decode_text(path.read_bytes()))
             for chain_id, addresses in chains.items():
-                key, now = str(chain_id), read_addresses(folder, chain_id)
+                key = str(chain_id)
+                now = read_addresses(folder, chain_id)
                 started = written[chain_id] | addresses
                 edited = {name for name in {*now, *started} if now.get(name) != started.get(name)}
                 edited.difference_update(deployed)

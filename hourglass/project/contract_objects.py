@@ -50,7 +50,8 @@ def contract(
         call = weth.balanceOf(holder)
         ```
     """
-    caller_file, label = sys._getframe(1).f_globals.get("__file__"), f"contract {str(name_or_address)!r}"
+    caller_file = sys._getframe(1).f_globals.get("__file__")
+    label = f"contract {str(name_or_address)!r}"
     if chain_id is not None and (type(chain_id) is not int or chain_id < 1):
         raise DefinitionError(f"{label}: `chain_id` must be a number such as 8453, not {chain_id!r}.")
     if isinstance(name_or_address, str) and not strip_chain_prefix(name_or_address).startswith(("0x", "0X")):

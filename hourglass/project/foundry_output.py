@@ -16,7 +16,8 @@ def foundry_output(folder: Path) -> tuple[Path, str]:
     The function looks for `foundry.toml` in the project folder first. It then tries the project's `out/` folder, and
     finally `foundry.toml` in a subfolder.
     """
-    path, own_output = folder / SETTINGS, folder / "out"
+    path = folder / SETTINGS
+    own_output = folder / "out"
     if not path.is_file():
         nested = sorted(folder.glob(f"*/{SETTINGS}"))
         # Other tools also write to `out/`: only Foundry's layout takes precedence over a subfolder.

@@ -151,7 +151,8 @@ def _explained(function: Callable[..., Any], explanation: str) -> Callable[..., 
         except OSError as error:
             if _is_probe(args, kwargs) or error.errno in (errno.EMFILE, errno.EBADF):
                 raise
-            error.strerror, error.args = explanation, (error.errno, explanation)
+            error.strerror = explanation
+            error.args = (error.errno, explanation)
             if explanation not in _last_denied:
                 # The code may catch the error and fall back to something else.
                 with suppress(OSError, ValueError):

@@ -29,7 +29,8 @@ def describe_name_clash(error: BaseException) -> str:
     frames = [frame for frame, _ in walk_tb(error.__traceback__)]
     # Hourglass's import statement has executed the project's module, which can raise anything.
     for importer, imported in pairwise(frames):
-        name, code = imported.f_globals.get("__name__"), imported.f_code
+        name = imported.f_globals.get("__name__")
+        code = imported.f_code
         is_rival = name in INTERNAL_PACKAGES and code.co_name == "<module>" and not _is_our_frame(imported)
         if is_rival and _is_our_frame(importer):
             return _describe(str(name), code.co_filename)

@@ -35,7 +35,9 @@ def provided_modules() -> tuple[str, ...] | None:
     from packaging.requirements import Requirement
     from packaging.utils import canonicalize_name
 
-    modules, seen, pending = {"hourglass"}, set[tuple[str, str]](), [(DISTRIBUTION, "")]
+    modules = {"hourglass"}
+    seen = set[tuple[str, str]]()
+    pending = [(DISTRIBUTION, "")]
     while pending:
         name, extra = entry = pending.pop()
         if entry in seen:

@@ -23,7 +23,8 @@ class ShadowGuard:
     """
 
     def __init__(self, bundle: Path, entry_points: Iterable[Path], dependencies: Sequence[str]) -> None:
-        self._bundle, self._dependencies = bundle, dependencies
+        self._bundle = bundle
+        self._dependencies = dependencies
         self._roots: set[Path] = set()
         self._seen_path: list[str] = []
         self._add_roots(folder for file in entry_points for folder in file.parents)

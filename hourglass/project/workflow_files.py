@@ -104,7 +104,8 @@ class ExecutedFiles:
     @contextmanager
     def emptied(self) -> Iterator[None]:
         """Use an empty cache inside the `with` block, and the present one again afterwards."""
-        files, self._files = self._files, {}
+        files = self._files
+        self._files = {}
         try:
             yield
         finally:
@@ -117,7 +118,8 @@ class ExecutedFiles:
         """
         if self not in sys.meta_path:
             sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
-        before, outer = dict(sys.modules), self._project
+        before = dict(sys.modules)
+        outer = self._project
         if self.expires:
             folder = project_folder(Path.cwd() if path is None else path.parent)
             self._project = (folder, *map(Path, import_roots))
@@ -133,7 +135,8 @@ class ExecutedFiles:
                 continue
             has_workflow = any(issubclass(type(value), Workflow) for value in members.values())
             if has_workflow or Path(file) == path:
-                source, contracts = Path(file).resolve(), frozenset(requested_contracts)
+                source = Path(file).resolve()
+                contracts = frozenset(requested_contracts)
                 if source not in self._files or self._files[source].module is not module:
                     abi_files = frozenset(requested_abi_files)
                     self._files[source] = _ExecutedModule(
@@ -279,7 +282,8 @@ def _parse_spec(spec: str) -> tuple[str, str]:
     """Split a workflow spec into its module or file, and the workflow's name (empty if omitted)."""
     location, _, name = spec.rpartition(":")
     if not location and name.endswith(".py"):
-        location, name = name, ""
+        location = name
+        name = ""
     elif not location or not name:
         raise unknown_name_error(
             f"{spec!r} is not a valid workflow reference: expected MODULE:NAME or FILE.py:NAME."
@@ -360,7 +364,8 @@ def resolve_module_name(path: Path) -> tuple[str, str]:
         levels = max((node.level for node in nodes if isinstance(node, ast.ImportFrom)), default=0)
     except (SyntaxError, ValueError):  # the import itself will report the error
         levels = 0
-    folder, names = path.parent, [path.stem]
+    folder = path.parent
+    names = [path.stem]
     while folder.name.isidentifier() and ((folder / "__init__.py").is_file() or len(names) <= levels):
         names.insert(0, folder.name)
         folder = folder.parent
@@ -451,7 +456,9 @@ def fresh_imports(folder: Path, chain_id: int) -> Iterator[None]:
     from such a module would not match the bundle. The program's own modules are restored afterwards, so the block must
     not await.
     """
-    root, path, chain = folder.resolve(), sys.path.copy(), os.environ.get(CHAIN)
+    root = folder.resolve()
+    path = sys.path.copy()
+    chain = os.environ.get(CHAIN)
     importlib.invalidate_caches()
     linecache.checkcache()
     hidden = _pop_project_modules(root)

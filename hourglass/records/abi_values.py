@@ -54,7 +54,8 @@ def _split_words(data: bytes) -> list[bytes]:
 def _format_dynamic_tuple(words: Sequence[bytes], depth: int) -> list[str]:
     """Format the members of a tuple that has at least one dynamic member. Raises ValueError."""
     starts: dict[int, int] = {}
-    head_size, previous = len(words), 0
+    head_size = len(words)
+    previous = 0
     for index, word in enumerate(words):
         if index == head_size:
             break
@@ -72,7 +73,8 @@ def _format_dynamic_tuple(words: Sequence[bytes], depth: int) -> list[str]:
 
 def _format_tail(words: Sequence[bytes], depth: int) -> str:
     """Format a dynamic value: bytes, text, an array or a struct. Raises ValueError."""
-    length, rest = int.from_bytes(words[0], "big"), words[1:]
+    length = int.from_bytes(words[0], "big")
+    rest = words[1:]
     content = b"".join(rest)
     if len(rest) == -(-length // WORD_BYTES) and not any(content[length:]):
         return _format_bytes(content[:length], depth)

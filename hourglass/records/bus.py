@@ -72,7 +72,8 @@ async def message_loss_cutoff(bus: StreamReader, now: ChainTime, *streams: Strea
 
 async def read_attempt_messages(bus: StreamReader, attempt: PhaseAttempt) -> BusMessages:
     """Read all bus messages about one attempt. Raises BusError."""
-    slot, operator_set_token = attempt.slot, set_token(attempt.table.operator_set)
+    slot = attempt.slot
+    operator_set_token = set_token(attempt.table.operator_set)
     execution_subject = f"{operator_set_token}.{slot.execution_id.hex()}"
     phase = f"{execution_subject}.{slot.phase_index}"
     request = f"{TASK_VERB}.{execution_subject}" if slot.kind is ContractKind.TASK else f"phase.{phase}"
@@ -127,7 +128,8 @@ class AgentStreamPositions:
     async def explain_missing_response(self, operator: Address, asked_at: float) -> Problem:
         """Explain why an operator did not respond to a request published at `asked_at`. Raises BusError."""
         if operator not in self._seen:
-            durable, subjects = agent_consumer_name(operator), requests_filter((self.operator_set,))
+            durable = agent_consumer_name(operator)
+            subjects = requests_filter((self.operator_set,))
             self._seen[operator] = await self.bus.consumer_state(PHASES.name, durable, subjects)
         consumer = self._seen[operator]
         if consumer is None:

@@ -182,7 +182,8 @@ class BusMessages:
 
     def operator_responses(self, entropy: Entropy) -> OperatorResponses:
         """Return each operator's response: what it observed or signed in time, why it refused, or that it was late."""
-        attempt, messages = self.attempt, self.messages
+        attempt = self.attempt
+        messages = self.messages
         end_ms = (attempt.deadline + 1) * SECOND_MS
         proven = verify_attestations(attempt, messages, entropy)
         in_time = {message: at for message, at in messages.items() if at < end_ms}
@@ -228,7 +229,8 @@ class BusMessages:
         """Return an INVALID_SIGNATURE problem for each operator whose attestations for this attempt all have invalid
         signatures.
         """
-        valid_signers, attempt = {attestation.operator for attestation in proven}, self.attempt
+        valid_signers = {attestation.operator for attestation in proven}
+        attempt = self.attempt
         attempt_key = (attempt.table.operator_set, attempt.inputs.hash)
         return {
             attestation.operator: Problem(Reason.INVALID_SIGNATURE.code, Source.BUS, at=at / SECOND_MS)

@@ -53,7 +53,9 @@ async def read_attempt(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
 
     Raises ChainError, including when the operator table cannot be read.
     """
-    chain, started, last = log.chain, events.started, events.last
+    chain = log.chain
+    started = events.started
+    last = events.last
     workflow = await log.workflow_of(events.execution)
     phase = workflow.definition.phases[started.phase_index]
     table = await chain.operator_table(started.operator_set, started.reference_timestamp)
@@ -91,7 +93,8 @@ async def read_certificate(
     chain: CalldataSource, attempt: PhaseAttempt, events: LoggedAttempt
 ) -> AnyCertificate | None:
     """Extract the attempt's certificate from calldata. Return None if there is no result or no certificate is found."""
-    completed, last = events.completion_event, events.last
+    completed = events.completion_event
+    last = events.last
     data = None if completed is None or last is None else await chain.calldata_of(last.tx_hash)
     if completed is None or data is None:
         return None
@@ -177,7 +180,8 @@ class EndedAttemptReader:
         An attempt that completed before `since` does not count. An attempt without a result does not count if its
         phase's condition may never have been met.
         """
-        completed, last = events.completion_event, events.last
+        completed = events.completion_event
+        last = events.last
         if completed is None or last is None:
             attempt = await read_attempt(self.log, events)
             return None if attempt.plan.gated and not attempt.is_condition_met else attempt
@@ -188,7 +192,8 @@ class EndedAttemptReader:
 
     async def read_task_attempts(self, mailbox: EvmTaskMailbox) -> list[PhaseAttempt]:
         """Return the TaskMailbox tasks that were verified or have expired. Raises ChainError."""
-        head, first = await mailbox.head(), await mailbox.start_block()
+        head = await mailbox.head()
+        first = await mailbox.start_block()
         events: list[LoggedTaskEvent] = []
         async for _, found in read_in_ranges(mailbox.events, first, head.number):
             events += found

@@ -90,10 +90,13 @@ class EventLog:
             self.events = self._events_excluding(self._missing_start_events())
             return self._validate_events(head)
         self.now, found, deployed = head.timestamp, list[LoggedEvent](), await self.chain.start_block()
-        first, count, started = max(since, deployed), await self.count(head.number), 0
+        first = max(since, deployed)
+        count = await self.count(head.number)
+        started = 0
         read = search_in_ranges(self.chain.events, first, head.number, newest_first=True)
         async for start, events in within_budget(read):
-            self.earliest_block_read, found = start, [*events, *found]
+            self.earliest_block_read = start
+            found = [*events, *found]
             self.events = found
             self.events = self._events_excluding(self._missing_start_events())
             started += sum(isinstance(logged.event, WorkflowExecutionStarted) for logged in events)

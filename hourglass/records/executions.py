@@ -97,7 +97,8 @@ async def list_executions(log: EventLog, execution_filter: ExecutionFilter) -> l
 
 async def _first_index_since(log: EventLog, executions: Sequence[ListedExecution], since: ChainTime) -> int:
     """Binary-search the ordered executions for the index of the first that started at or after `since`."""
-    first, end = 0, len(executions)
+    first = 0
+    end = len(executions)
     while first < end:
         middle = (first + end) // 2
         if await log.block_timestamp(executions[middle].events[0].block) < since:
@@ -125,7 +126,8 @@ def next_page(
     `position`, the page holds the executions that changed after that position, oldest change first. Executions that do
     not fit appear on the next page.
     """
-    shown, remaining = list(found[:limit]), list[ListedExecution]()
+    shown = list(found[:limit])
+    remaining = list[ListedExecution]()
     if position is not None:
         changed = [
             entry
@@ -133,7 +135,8 @@ def next_page(
             if entry.last_changed_block >= position.block and entry.events_hash not in position.keys
         ]
         changed.sort(key=lambda entry: entry.last_changed_block)
-        shown, remaining = changed[:limit], changed[limit:]
+        shown = changed[:limit]
+        remaining = changed[limit:]
     first = min((log.first_unsettled_block, *(entry.last_changed_block for entry in remaining)))
     remaining_ids = {entry.execution.execution_id for entry in remaining}
     consumed = (

@@ -111,7 +111,8 @@ async def _explain_phase(
 ) -> Explanation:
     """Explain the phase's latest attempt, and any dependency that the phase waits for or was skipped with."""
     gate = gates[index]
-    definition, execution = gate.definition, gate.execution
+    definition = gate.definition
+    execution = gate.execution
     if gate.skipped_with is not None:
         explanation = await _explain_phase(log, sources, gates, gate.skipped_with)
         sentence = f"Phase {index} ({definition.phases[index].name}) was {gate.describe()}."
@@ -146,7 +147,8 @@ def _add_condition(explanation: Explanation, gate: Gate) -> Explanation:
     """Tell what a phase waits for instead of listing operators that wait with it, or add the state of its condition."""
     verdict = explanation.verdict
     assert verdict is not None
-    attempt, text = verdict.attempt, gate.describe()
+    attempt = verdict.attempt
+    text = gate.describe()
     is_routine = set(verdict.misses_by_code) == {Reason.CONDITION_UNMET.code} == {verdict.code}
     if attempt.is_open and is_routine and text.startswith("waits"):
         left = format_duration(attempt.deadline - attempt.as_of)
@@ -197,7 +199,9 @@ def _explain_unstarted_phase(
 
     If the phase is waiting for a dependency, return a sentence together with the index of that dependency.
     """
-    execution, index, phase = gate.execution, gate.index, gate.definition.phases[gate.index]
+    execution = gate.execution
+    index = gate.index
+    phase = gate.definition.phases[gate.index]
     name = f"Phase {index} ({phase.name})"
     for event in reversed(events):
         match event:
@@ -234,7 +238,8 @@ def describe_permanent_errors(verdict: Verdict, gate: Gate, execution_deadline: 
 
     No certificate proves that handlers raised `PermanentError`, so the chain waits.
     """
-    attempt, misses = verdict.attempt, verdict.misses_by_code[Reason.PERMANENT_ERROR.code]
+    attempt = verdict.attempt
+    misses = verdict.misses_by_code[Reason.PERMANENT_ERROR.code]
     ((message, _),) = Counter(miss.problem.detail for miss in misses).most_common(1)
     # The message is untrusted. `repr` delimits it, and escapes line breaks and terminal codes.
     text = f"The handler's message is {message!r}." if message else "The handler's message is unknown."
@@ -252,7 +257,8 @@ def describe_permanent_errors(verdict: Verdict, gate: Gate, execution_deadline: 
 
 def _predict_end(attempt: PhaseAttempt, gate: Gate, limit: ChainTime | None) -> tuple[int, str]:
     """Return the earliest end of the phase's last attempt, and what the contract does then."""
-    options, end = attempt.phase.options, int(attempt.deadline)
+    options = attempt.phase.options
+    end = int(attempt.deadline)
     # The contract knows only what the dependencies' results prove, and nothing of deliveries.
     is_met = wait_of(attempt.phase) is not None or replace(attempt, condition_holds=None).is_condition_met
     state = gate.execution.phase(gate.index)

@@ -45,7 +45,8 @@ async def explain_other_failures(
 
     The result omits the subject of `main`, and an attempt that failed in the same way as a later one.
     """
-    execution, log = log.execution(execution_id), log.for_executions({execution_id})
+    execution = log.execution(execution_id)
+    log = log.for_executions({execution_id})
     definition = (await log.workflow_of(execution)).definition
     indexes = sorted(index for index in execution.phases if phase in (None, index))
     gates = {index: Gate(execution, definition, index, delivered_at or {}) for index in indexes}
@@ -60,7 +61,8 @@ async def explain_other_failures(
     ]
     # Each phase's latest attempts come first, so that one phase's many attempts do not use up the limit.
     attempts.sort(key=lambda each: _count_later_attempts(gates[each.started.phase_index], each))
-    failures, seen = list[PhaseFailure](), {_identify(main.verdict)} if main.verdict else set()
+    failures = list[PhaseFailure]()
+    seen = {_identify(main.verdict)} if main.verdict else set()
     for events in attempts[:MAX_EXAMINED]:
         if (
             failure := await _explain_attempt(log, sources, gates[events.started.phase_index], events)
@@ -86,7 +88,8 @@ async def _explain_attempt(
     log: EventLog, sources: Sources, gate: Gate, events: LoggedAttempt
 ) -> PhaseFailure | None:
     """Explain an attempt without a result. Return None if it only waits, or waited, for operators or its condition."""
-    number, is_latest = events.started.attempt, not _count_later_attempts(gate, events)
+    number = events.started.attempt
+    is_latest = not _count_later_attempts(gate, events)
     try:
         attempt = await read_attempt(log, events)
     except ChainError as error:

@@ -38,7 +38,8 @@ LONG_BYTES = re.compile(r"0x[0-9a-f]{66,}")
 NAME = re.compile(r"(?!.*0[xX][0-9a-fA-F]{4})[A-Za-z_$][A-Za-z0-9_$-]{0,63}")
 """Matches a name that is shown. It is ASCII, and cannot pose as an address."""
 MAX_VALUES_CHARS = 400
-MAX_SIGNATURE_CHARS, MAX_DEPTH = 1_024, 8
+MAX_SIGNATURE_CHARS = 1_024
+MAX_DEPTH = 8
 MAX_ENTRIES = 2_048
 """The most declarations, and the most addresses, that are read from an aggregator's response."""
 MAX_LISTED_FUNCTIONS = 3
@@ -76,7 +77,9 @@ class Names:
 
         If several chains name an address, the name on `chain_id` is used.
         """
-        declarations, contracts, booleans = list[Declaration](), dict[Address, str](), frozenset[str]()
+        declarations = list[Declaration]()
+        contracts = dict[Address, str]()
+        booleans = frozenset[str]()
         match record:
             case {"abi": list(entries), "contracts": dict(chains), **rest}:
                 if isinstance(listed := rest.get("booleans"), list):
@@ -194,7 +197,8 @@ def format_arguments(parameters: Sequence[Parameter], data: bytes, topics: Seque
     text ends.
     """
     indexed = dict(zip((id(each) for each in parameters if each.is_indexed), topics, strict=True))
-    bytes_left, values_left = len(data), MAX_VALUES
+    bytes_left = len(data)
+    values_left = MAX_VALUES
 
     def read(start: int, size: int = WORD) -> bytes:
         nonlocal bytes_left
@@ -209,13 +213,15 @@ def format_arguments(parameters: Sequence[Parameter], data: bytes, topics: Seque
     def describe(parameter: Parameter, heads: Iterator[int], base: int) -> str:
         """Format the value at the next of the `heads`. Offsets count from `base`."""
         nonlocal values_left
-        values_left, length = values_left - 1, parameter.length
+        values_left = values_left - 1
+        length = parameter.length
         if id(parameter) in indexed:
             return format_value(decode_topic(parameter, indexed[id(parameter)]))
         if DYNAMIC_TYPE.search(parameter.type):
             base += int.from_bytes(read(next(heads)))
             if length is None and not parameter.components:
-                length, base = int.from_bytes(read(base)), base + WORD
+                length = int.from_bytes(read(base))
+                base = base + WORD
             heads = count(base, WORD)
         if parameter.components:
             return f"({join(parameter.components, heads, base)})"

@@ -91,7 +91,8 @@ class LogReader:
     def lines(self) -> Sequence[LogLine]:
         """Return all complete lines so far. A file that has been truncated is read again from the start."""
         if self.path.stat().st_size < self._position:
-            self._position, self._is_connected = 0, False
+            self._position = 0
+            self._is_connected = False
             self._lines.clear()
         node = self.path.parent.name if self.path.name == "log.jsonl" else self.path.stem
         with self.path.open("rb") as file:

@@ -69,8 +69,11 @@ def phase_rows(
 
 def _story_columns(gate: Gate, codes: Sequence[str]) -> dict[str, Any]:
     """Return the columns in the author's words. `contracts` has the address behind each name in them."""
-    names, payload, phase = gate.names, gate.execution.payload, gate.definition.phases[gate.index]
-    event, completed = decode_event_payload(payload), gate.execution.phase(gate.index).completed
+    names = gate.names
+    payload = gate.execution.payload
+    phase = gate.definition.phases[gate.index]
+    event = decode_event_payload(payload)
+    completed = gate.execution.phase(gate.index).completed
     result = b"" if completed is None else completed.result
     calls = decode_calls(result) if holds_calls(result) else []
     addresses = [*([event.emitter] if event else []), *(call.to for call in calls)]
@@ -99,7 +102,8 @@ def _chain_columns(
     now: ChainTime,
 ) -> dict[str, Any]:
     state = execution.phase(PhaseIndex(index))
-    status, completed = execution.status_of(PhaseIndex(index), now), state.completed
+    status = execution.status_of(PhaseIndex(index), now)
+    completed = state.completed
     seconds_left = state.started.deadline - now if state.started is not None and status in OPEN else ""
     signed_bps = (
         None if completed is None else completed.signed_weight * FULL_BASIS_POINTS // completed.total_weight
@@ -168,12 +172,11 @@ def _aggregator_columns(
         # The open tick has usually only just begun, so show the latest value instead.
         if health["state"] not in STOPPED_REASONS:
             signers = [Address.parse(signer) for signer in health["signers"]]
-        progress, problems = (
-            describe_state(health),
-            [found.text for found in describe_problems(health, names)],
-        )
+        progress = describe_state(health)
+        problems = [found.text for found in describe_problems(health, names)]
     # Avoid dividing by zero if the operator set has no stake.
-    stake, total = tally.stake(signers)[0], tally.totals[0] or 1
+    stake = tally.stake(signers)[0]
+    total = tally.totals[0] or 1
     labels = {operator: names.get(str(operator), str(operator)) for operator in tally.weights}
     return {
         "progress": progress,

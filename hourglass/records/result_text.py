@@ -142,7 +142,8 @@ def truncate(text: str, max_chars: int) -> str:
 
 def common_prefix_length(first: AnyStr, second: AnyStr) -> int:
     """Return the length of the common prefix. Uses binary search, because results may be long."""
-    low, high = 0, min(len(first), len(second))
+    low = 0
+    high = min(len(first), len(second))
     while low < high:
         middle = (low + high + 1) // 2
         low, high = (middle, high) if first[:middle] == second[:middle] else (low, middle - 1)

@@ -9,7 +9,9 @@ from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.records.standings import Latency, Participation, ParticipationOutcome
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-MEDIAN, P95, P99 = 50, 95, 99
+MEDIAN = 50
+P95 = 95
+P99 = 99
 
 
 class Tier(Enum):
@@ -127,9 +129,11 @@ class Score:
         relative_latencies_bps = [
             latency.ms * FULL_BASIS_POINTS // max(latency.timeout_ms, 1) for latency in self.latencies
         ]
-        in_time, total = self.stake_in_time, self.stake_counted
+        in_time = self.stake_in_time
+        total = self.stake_counted
         if total == 0:
-            in_time, total = self.standings[ParticipationOutcome.IN_TIME], self.scored_count
+            in_time = self.standings[ParticipationOutcome.IN_TIME]
+            total = self.scored_count
         return tier_of(self.scored_count, in_time, total, percentile(relative_latencies_bps, P95))
 
 

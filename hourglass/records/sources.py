@@ -153,7 +153,8 @@ class Sources:
         return OperatorResponses(aggregator_problems=tuple(problems), is_complete=False)
 
     async def _fetch_shedding(self, attempt: PhaseAttempt) -> OperatorResponses:
-        slot, urls = attempt.slot, [url for url in self.aggregators if url not in self._silent]
+        slot = attempt.slot
+        urls = [url for url in self.aggregators if url not in self._silent]
         fetch = partial(fetch_records, "shed", execution_id=slot.execution_id, token=self.token, is_slow=True)
         problems = tuple(
             Problem(Reason.WORK_SHED.code, Source.AGGREGATOR, each["limit"])
@@ -192,7 +193,8 @@ class Sources:
         if on_bus is None:
             return NOTHING_KNOWN
         all_messages, positions = on_bus
-        messages, is_tick = all_messages.for_attempt(attempt), bool(attempt.slot.tick)
+        messages = all_messages.for_attempt(attempt)
+        is_tick = bool(attempt.slot.tick)
         asked_at = messages.first_request_time
         if asked_at is None:
             # While ticks are running there is no request for the whole phase, so a request for any tick counts.

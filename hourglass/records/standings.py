@@ -337,7 +337,8 @@ class _ParticipationClassifier:
         )
 
     def _classify(self, operator: Address, answer: OperatorResponse) -> ParticipationOutcome:
-        certified, signed = self.attempt.certified, answer.signed
+        certified = self.attempt.certified
+        signed = answer.signed
         if certified is None:
             if answer.is_conflicting:
                 return ParticipationOutcome.WRONG
@@ -376,7 +377,8 @@ class _ParticipationClassifier:
         because anyone can publish one. An on-chain certificate is proof. So are signed responses from more than a third
         of the stake, which is more than Byzantine operators could send on their own.
         """
-        certified, table = self.attempt.certified, self.attempt.table
+        certified = self.attempt.certified
+        table = self.attempt.table
         is_listed = certified is not None and certified.signers is not None
         if (
             not is_listed
@@ -394,7 +396,8 @@ class _ParticipationClassifier:
 
     def _latency(self, standing: ParticipationOutcome, answer: OperatorResponse) -> Latency | None:
         """Return the time from the request to the signature, or an upper bound if the bus does not show both."""
-        attempt, certified = self.attempt, self.attempt.certified
+        attempt = self.attempt
+        certified = self.attempt.certified
         if (
             certified is None
             or attempt.plan.gated

@@ -204,7 +204,8 @@ def tally_snapshot(snapshot: Snapshot) -> WeightedResponses:
     weights = {
         Address.parse(entry["operator"]): _parse_integers(entry["weights"]) for entry in snapshot["operators"]
     }
-    answers, decided = parse_responses(snapshot), snapshot["decided"]
+    answers = parse_responses(snapshot)
+    decided = snapshot["decided"]
     tally = WeightedResponses(
         answers, weights, _parse_integers(snapshot["total_weights"]), {}, decided is not None
     )
@@ -236,7 +237,8 @@ def _parse_integers(numbers: Iterable[str]) -> tuple[int, ...]:
 
 def known_ticks(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[PhaseAttempt]:
     """Return every tick whose state is known, from the on-chain result or else from the aggregators."""
-    schedule, series = attempt.schedule, attempt.series
+    schedule = attempt.schedule
+    series = attempt.series
     assert schedule is not None, "the phase has ticks"
     if series is not None:
         ended = {True: PhaseStatus.COMPLETED, False: PhaseStatus.TIMED_OUT}

@@ -218,7 +218,8 @@ def _describe_stall(health: StreamHealth) -> str:
             f"An alarm was certified {health['silent_s']:,} s ago, but the stream's result is not on-chain."
         )
     since = "" if health["tick"] else ", since the aggregator opened the stream"
-    observing, needed = health["observing_bps"], health["threshold_bps"]
+    observing = health["observing_bps"]
+    needed = health["threshold_bps"]
     if "shed" in health and not health["absent"]:
         cause = "The nodes are overloaded."
     elif not observing:

@@ -128,7 +128,8 @@ def event_to_entry(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]
     """Convert a contract event to a timeline entry, using the event's own name and field names."""
     event: Any = logged.event
     account = ""
-    details, data = [], []
+    details = []
+    data = []
     for event_field in fields(event):
         value = getattr(event, event_field.name)
         if event_field.name in COLUMN_FIELDS:
@@ -195,7 +196,8 @@ def snapshots_to_entries(
                 observed = answer.observed
                 items.insert(0, ("Observed", format_hex(observed), ("value", "0x" + observed.hex())))
             if answer.problem is not None:
-                code, reason = answer.problem.code, answer.problem.reason
+                code = answer.problem.code
+                reason = answer.problem.reason
                 detail = f": {reason.summary} → {reason.advice}" if reason else ""
                 items.append((NOT_COUNTED, code + detail, ("reason", code)))
             entries += [
@@ -222,46 +224,56 @@ def log_line_to_entry(line: LogLine) -> TimelineEntry:
 
 def message_to_entry(message: Message, at: float, names: Mapping[str, str]) -> TimelineEntry:
     """Convert a bus message to a timeline entry."""
-    slot, tick = message_slot(message), tick_of(message.slot)
+    slot = message_slot(message)
+    tick = tick_of(message.slot)
     speculative = is_speculative(message)
     timing = SPECULATIVE_LABEL if speculative else ""
     sender: Address | None = None
     data: tuple[tuple[str, Any], ...] = ()
     match message:
         case PhaseRequest():
-            sender, kind, detail = message.aggregator, "Asked", ""
+            sender = message.aggregator
+            kind = "Asked"
+            detail = ""
         case Proposal():
-            sender, kind, timing = message.aggregator, "Proposed", timing or format_round(message.slot.round)
+            sender = message.aggregator
+            kind = "Proposed"
+            timing = timing or format_round(message.slot.round)
             detail = f"of {len(message.observations)} observations"
         case ShortProposal():
-            sender, kind, timing = message.aggregator, "Proposed", format_round(message.slot.round)
+            sender = message.aggregator
+            kind = "Proposed"
+            timing = format_round(message.slot.round)
             detail = f"of {int.from_bytes(message.observers).bit_count()} observations"
         case SeriesProposal():
-            sender, kind, timing = message.aggregator, "Proposed", timing or format_round(message.slot.round)
+            sender = message.aggregator
+            kind = "Proposed"
+            timing = timing or format_round(message.slot.round)
             detail = f"a series of {message.ticks} ticks"
         case TickCertificate():
-            kind, detail = "TickCertified", f"tick {message.certified.tick}"
+            kind = "TickCertified"
+            detail = f"tick {message.certified.tick}"
         case Observation():
-            sender, kind, observed = message.operator, "Observed", message.observation.value
-            detail, data = (
-                decode_for_display(observed, of_tick=bool(tick)).short_text,
-                (("value", "0x" + observed.hex()),),
-            )
+            sender = message.operator
+            kind = "Observed"
+            observed = message.observation.value
+            detail = decode_for_display(observed, of_tick=bool(tick)).short_text
+            data = (("value", "0x" + observed.hex()),)
         case Attestation():
-            sender, kind = message.operator, "Attested"
+            sender = message.operator
+            kind = "Attested"
             detail = decode_for_display(message.result, of_tick=bool(tick)).short_text
             data = (("result", "0x" + message.result.hex()),)
         case Refusal():
             reason = reason_by_code(message.reason_code)
             explanation = message.detail or (reason.summary if reason else "")
-            sender, kind, detail = (
-                message.operator,
-                "Refused",
-                f"{message.reason_code}: {explanation}".rstrip(": "),
-            )
+            sender = message.operator
+            kind = "Refused"
+            detail = f"{message.reason_code}: {explanation}".rstrip(": ")
             data = ("reason", message.reason_code), ("why", message.detail)
     if isinstance(message, Observation | Attestation) and message.dropped:
-        detail, data = f"{detail}. {message.dropped}", (*data, ("dropped", message.dropped))
+        detail = f"{detail}. {message.dropped}"
+        data = (*data, ("dropped", message.dropped))
     return TimelineEntry(
         at,
         Source.BUS,

@@ -73,7 +73,8 @@ DIAGNOSES = {
 """The advice for each message of the agent's gateway, and of httpx's `raise_for_status`."""
 
 
-MAX_TRACEBACKS, MAX_SHOWN_FRAMES = 3, 16
+MAX_TRACEBACKS = 3
+MAX_SHOWN_FRAMES = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +149,8 @@ class Verdict:
 
 def explain(attempt: PhaseAttempt, answers: OperatorResponses) -> Verdict:
     """Derive the verdict on an attempt from the operators' responses."""
-    signers, problems = answers.signers, answers.problems
+    signers = answers.signers
+    problems = answers.problems
     leading = max(
         signers, key=lambda result: (attempt.combined_stake(signers[result]), result.result), default=None
     )
@@ -175,7 +177,8 @@ def explain(attempt: PhaseAttempt, answers: OperatorResponses) -> Verdict:
     if asked_late is None:
         code = _determine_cause(attempt, answers, leading, signed, misses, reported)
     else:
-        code, reported = asked_late.code, (*reported, asked_late)
+        code = asked_late.code
+        reported = (*reported, asked_late)
     if attempt.is_condition_unmet:
         # The contract also skips a phase whose operators have failed, because it cannot see their responses.
         is_undecided = not attempt.waiting and attempt.condition_holds is None
@@ -183,7 +186,8 @@ def explain(attempt: PhaseAttempt, answers: OperatorResponses) -> Verdict:
             code if is_undecided and code and code not in INCONCLUSIVE_CODES else Reason.CONDITION_UNMET.code
         )
     column = _limiting_weight_type(attempt, signed)
-    total, stake = attempt.table.total_weights[column], attempt.combined_stake(signed, column)
+    total = attempt.table.total_weights[column]
+    stake = attempt.combined_stake(signed, column)
     return Verdict(
         attempt,
         answers,
@@ -243,7 +247,8 @@ def _operator_problem(
 ) -> Problem | None:
     """Return why this member's stake did not count, or None if it counted or nothing is known."""
     answer = answers.by_operator.get(operator, OperatorResponse())
-    reported, signed = answer.problem, answer.signed
+    reported = answer.problem
+    signed = answer.signed
     if answer.is_conflicting:
         results = tuple(sorted(result.result for result in signed))
         return Problem(Reason.CONFLICTING.code, Source.SIGNATURE, results=results)
@@ -341,7 +346,8 @@ def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> i
     Each shortfall is measured as a share of that kind's total. Returns 0 if the signers meet the threshold in every
     kind.
     """
-    weights, totals = attempt.table.weight_of(signed), attempt.table.total_weights
+    weights = attempt.table.weight_of(signed)
+    totals = attempt.table.total_weights
 
     def lacking(column: int) -> float:
         total = totals[column]
@@ -352,7 +358,8 @@ def _limiting_weight_type(attempt: PhaseAttempt, signed: Sequence[Address]) -> i
 
 def add_stream_health(verdict: Verdict, health: StreamHealth) -> Verdict:
     """Return the verdict on a running stream. Its cause and stake come from its health, not from the open tick."""
-    attempt, findings = verdict.attempt, describe_problems(health, {})
+    attempt = verdict.attempt
+    findings = describe_problems(health, {})
     if health["state"] in STOPPED_REASONS:
         if verdict.is_aggregators_fault and verdict.cause is not Reason.NOT_ASKED:
             return replace(verdict, stream=health)

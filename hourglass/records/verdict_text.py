@@ -76,7 +76,8 @@ class VerdictText:
         """Describe the observations of the attempt, or of its latest tick, in which operators found a value too far."""
         for verdict in (self.verdict, *reversed(self.verdict.ticks)):
             if Reason.OUTSIDE_TOLERANCE.code in verdict.misses_by_code:
-                attempt, answers = verdict.attempt, verdict.answers.by_operator
+                attempt = verdict.attempt
+                answers = verdict.answers.by_operator
                 observed = (answers[operator].observed for operator in attempt.filter_members(answers))
                 if spread := describe_spread(attempt.phase, filter(None, observed)):
                     return [spread]
@@ -101,7 +102,8 @@ class VerdictText:
         return f"Phase {slot.phase_index} ({attempt.phase.name}){again}"
 
     def _sentence_predicate(self) -> str:
-        verdict, attempt = self.verdict, self.verdict.attempt
+        verdict = self.verdict
+        attempt = self.verdict.attempt
         left = f"{format_duration(attempt.deadline - attempt.as_of)} left"
         is_skipped = attempt.status is PhaseStatus.SKIPPED
         if attempt.status is PhaseStatus.INTERRUPTED:
@@ -186,7 +188,8 @@ class VerdictText:
         return f": {', '.join(clauses)}" if clauses else ""
 
     def _describe_group(self, group: Sequence[UncountedOperator]) -> str:
-        operators, problem = [miss.operator for miss in group], group[0].problem
+        operators = [miss.operator for miss in group]
+        problem = group[0].problem
         labels = join_labels([self.operator_name(operator) for operator in operators], len(operators))
         subject = f"{labels} ({self._format_stake_share(operators)})"
         phrases = {**ENDED_PHRASES, **OPEN_PHRASES} if self.verdict.attempt.is_open else ENDED_PHRASES
@@ -235,10 +238,12 @@ class VerdictText:
         ticks = self.verdict.ticks
         ended = [tick for tick in ticks if not tick.attempt.is_open]
         certified = [tick for tick in ended if tick.attempt.status is PhaseStatus.COMPLETED]
-        schedule, qualifier = self.verdict.attempt.schedule, ""
+        schedule = self.verdict.attempt.schedule
+        qualifier = ""
         if schedule is not None and schedule.keeps_latest:
             # Aggregators keep a stalled stream's last value, however many ticks have passed since.
-            ended, qualifier = _without_gap(ended), "the latest "
+            ended = _without_gap(ended)
+            qualifier = "the latest "
         reached = sum(tick in certified for tick in ended)
         sentences = [f"{reached} of {qualifier}{len(ended)} ticks reached their quorum."] if ended else []
         by_problem: dict[object, list[Verdict]] = {}

@@ -123,7 +123,8 @@ def _evaluate(node: ast.expr | None, scope: _Scope, budget: Iterator[int]) -> st
         case ast.JoinedStr(values=parts):
             is_path = False
         case ast.BinOp(left=left, op=ast.Add() | ast.Div() as operator, right=right):
-            parts, is_path = [left, right], isinstance(operator, ast.Div)
+            parts = [left, right]
+            is_path = isinstance(operator, ast.Div)
         case ast.Call(func=ast.Name(id="Path") | ast.Attribute(attr="Path"), args=[_, *_] as parts):
             is_path = True
         case _:

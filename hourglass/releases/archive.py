@@ -16,8 +16,12 @@ from hourglass.releases.text import quoted
 BLOCK = 512
 END = bytes(2 * BLOCK)
 
-_NAME, _SIZE, _CHECKSUM, _TYPE = slice(0, 100), slice(124, 136), slice(148, 156), slice(156, 157)
-_MAGIC, _PREFIX = slice(257, 265), slice(345, 500)
+_NAME = slice(0, 100)
+_SIZE = slice(124, 136)
+_CHECKSUM = slice(148, 156)
+_TYPE = slice(156, 157)
+_MAGIC = slice(257, 265)
+_PREFIX = slice(345, 500)
 _USTAR = b"ustar\x0000"
 _OCTAL_SIZE = re.compile(rb"[0-7]{11}\0")
 _OTHER_TYPES = {
@@ -47,7 +51,8 @@ def read_archive(data: bytes) -> Iterator[tuple[str, bytes]]:
     """Yield the (path, content) pairs of an archive. Raises ReleaseError if the bytes differ in any way from what
     `write_archive` would produce.
     """
-    offset, end = 0, len(data) - len(END)
+    offset = 0
+    end = len(data) - len(END)
     if len(data) % BLOCK or not data.endswith(END):
         raise _corrupt("It is truncated, or is not an uncompressed tar archive.")
     while offset < end:
@@ -62,7 +67,8 @@ def read_archive(data: bytes) -> Iterator[tuple[str, bytes]]:
         size = int(header[_SIZE][:-1], 8)
         if header != _header(path, size):
             raise _corrupt(f"The header of {quoted(path)} is not canonical.")
-        start, offset = offset + BLOCK, offset + entry_size(size)
+        start = offset + BLOCK
+        offset = offset + entry_size(size)
         if offset > end:
             raise _corrupt(f"{quoted(path)} extends past the end of the archive.")
         if any(data[start + size : offset]):

@@ -252,7 +252,8 @@ def verify_source(
         DefinitionError: A workflow is invalid.
     """
     errors: dict[BuildRules, ConfigError | ReleaseError] = {}
-    sources, bundles = {}, dict[BuildRules, Bundle]()
+    sources = {}
+    bundles = dict[BuildRules, Bundle]()
     # Read everything first, as a build does, because importing a workflow can write files.
     for rules in ALL_RULES:
         try:

@@ -91,7 +91,10 @@ def diff_bundles(old: Bundle | None, new: Bundle, max_chars: int = MAX_PATCH_CHA
     paths = [path for path in {*before, *new.files} if before.get(path) != new.files.get(path)]
     # Code first, so that a large data file cannot push it out of the patch.
     paths.sort(key=lambda path: (not path.endswith(".py"), path))
-    budget, patch, files, is_truncated = _Budget(), list[str](), [], False
+    budget = _Budget()
+    patch = list[str]()
+    files = []
+    is_truncated = False
     for path in paths:
         contents = before.get(path), new.files.get(path)
         for line in () if is_truncated else _file_patch(path, *contents, budget):
@@ -105,7 +108,8 @@ def diff_bundles(old: Bundle | None, new: Bundle, max_chars: int = MAX_PATCH_CHA
             files.append(FileChange(path, "added", is_shown))
         else:
             files.append(FileChange(path, "modified" if path in new.files else "removed", is_shown))
-    earlier, later = _entries(old.manifest) if old else {}, _entries(new.manifest)
+    earlier = _entries(old.manifest) if old else {}
+    later = _entries(new.manifest)
     lists = {label: _changes(earlier.get(label, ()), entries) for label, entries in later.items()}
     return BundleDiff(lists, tuple(files), "\n".join(patch), is_truncated)
 
@@ -130,7 +134,8 @@ def _with_fingerprint(dependency: Dependency) -> str:
 
 
 def _changes(old: Iterable[str], new: Iterable[str]) -> Changes:
-    before, after = set(old), set(new)
+    before = set(old)
+    after = set(new)
     return Changes(tuple(sorted(after - before)), tuple(sorted(before - after)))
 
 
@@ -170,7 +175,8 @@ def _file_patch(path: str, old: bytes | None, new: bytes | None, budget: _Budget
         if _is_binary(new):
             return
         old = None
-    before, after = _lines(old or b""), _lines(new or b"")
+    before = _lines(old or b"")
+    after = _lines(new or b"")
     if len(before) + len(after) <= budget.lines:
         budget.lines -= len(before) + len(after)
         hunks: Iterable[Sequence[tuple[str, int, int, int, int]]]

@@ -46,7 +46,9 @@ MAX_DIRECTORY_BYTES = 8 * MIB
 """The maximum size of a wheel's list of files (the zip central directory). `zipfile` loads the whole list before the
 files can be counted, so the list needs its own limit.
 """
-MAX_PATH_BYTES, MAX_NAME_BYTES, MAX_DEPTH = 512, 255, 32
+MAX_PATH_BYTES = 512
+MAX_NAME_BYTES = 255
+MAX_DEPTH = 32
 DISK_BLOCK = 4096
 STARTUP_MODULES = ("sitecustomize", "usercustomize")
 """The modules that Python imports automatically at startup if they are on the import path."""
@@ -89,7 +91,8 @@ async def install_dependencies(
             WHEEL_INVALID, DEPENDENCIES_TOO_LARGE or MANIFEST_INVALID.
         OSError: The folder is not empty, or cannot be written.
     """
-    limits, work = limits or InstallLimits(), work or Work()
+    limits = limits or InstallLimits()
+    work = work or Work()
     needed = await work.run(_for_this_interpreter, dependencies)
     if needed and index is None:
         raise ReleaseError(
@@ -151,7 +154,9 @@ class _Installation:
     """One installation in progress, with its remaining budget."""
 
     def __init__(self, staging: Staging, limits: InstallLimits, work: Work) -> None:
-        self.staging, self._limits, self._work = staging, limits, work
+        self.staging = staging
+        self._limits = limits
+        self._work = work
         self.hashes: list[str] = []
         self._downloaded = 0
         self._aborted = threading.Event()
@@ -239,8 +244,10 @@ class WheelExtractor:
     """
 
     def __init__(self, folder: Path, max_bytes: int, max_files: int, checkpoint: Callable[[], None]) -> None:
-        self._folder, self._checkpoint = folder, checkpoint
-        self._max_bytes, self._max_files = max_bytes, max_files
+        self._folder = folder
+        self._checkpoint = checkpoint
+        self._max_bytes = max_bytes
+        self._max_files = max_files
         self._bytes = self._files = 0
         self._folders: set[tuple[str, ...]] = set()
 

@@ -87,7 +87,8 @@ def check_platforms(lock: Lock, python: str) -> Iterator[str]:
             f'`requires-python = ">={python}"` in {PYPROJECT}, and lock again. If all your operators run another '
             "version, set `release.python` in hourglass.yaml.",
         )
-    usual, arm = OperatorPlatform(python), OperatorPlatform(python, "aarch64")
+    usual = OperatorPlatform(python)
+    arm = OperatorPlatform(python, "aarch64")
     if not _is_resolved_for(lock, usual):
         raise ReleaseError(
             Reason.REQUIREMENTS_NOT_LOCKED,

@@ -36,7 +36,8 @@ _PIN = re.compile(
     r"(?P<name>[A-Za-z0-9][A-Za-z0-9._-]*) ?(\[[A-Za-z0-9._, -]*\])? ?== ?(?P<version>[A-Za-z0-9.!+_-]+)"
     r" ?(; ?(?P<marker>.+))?"
 )
-UV_LOCK, PYLOCK = "uv.lock", "pylock.toml"
+UV_LOCK = "uv.lock"
+PYLOCK = "pylock.toml"
 LOCK_FILES = (REQUIREMENTS, PYLOCK, UV_LOCK)
 """The lock files that a project may have. The first that exists is used."""
 MAX_ALTERNATIVES = 64
@@ -84,7 +85,8 @@ def parse_requirements(data: bytes) -> tuple[Dependency, ...]:
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield each entry with its first line number, without comments and with single spaces."""
-    first, words = 0, list[str]()
+    first = 0
+    words = list[str]()
     for number, physical in enumerate((*re.split(r"\r\n?|\n", text), ""), start=1):
         line = _COMMENT.sub("", physical).strip()
         first = first if words else number
@@ -270,7 +272,8 @@ def _lock(
     needed: Iterable[tuple[Table, str, list[tuple[str, str]]]],
     indexes: Iterable[str | None],
 ) -> Lock:
-    dependencies, wheels = [], dict[str, str]()
+    dependencies = []
+    wheels = dict[str, str]()
     for package, marker, files in needed:
         hashed = {sha256.lower(): name for name, sha256 in files if sha256}
         # A package without wheels may be meant for another platform. Its source archive's hash keeps the entry valid.
@@ -283,7 +286,8 @@ def _lock(
             )
         if marker:
             Marker(marker)
-        name, version = canonicalize_name(package["name"]), str(Version(package["version"]))
+        name = canonicalize_name(package["name"])
+        version = str(Version(package["version"]))
         dependencies.append(Dependency(name, version, hashes, marker))
         wheels |= hashed
     dependencies.sort(key=lambda dependency: (dependency.name, dependency.marker))

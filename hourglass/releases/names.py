@@ -24,7 +24,8 @@ from hourglass.workflow.encoding.contract_abi import kind_of
 
 MAX_ADDRESSES_BYTES, MAX_ABI_BYTES = 16 * 1024, 64 * 1024
 """The most JSON that is returned: about 250 addresses and 400 declarations."""
-MAX_BOOLEANS, MAX_NAME_CHARS = 256, 64
+MAX_BOOLEANS = 256
+MAX_NAME_CHARS = 64
 MAX_CPU_S, MAX_MEMORY_BYTES, NICENESS = 5, 256 * 2**20, 10
 """The process shares the 1 GiB to which deployments limit an aggregator."""
 UNREADABLE = (ValueError, TypeError, AttributeError, SyntaxError, RecursionError, MemoryError)
@@ -48,7 +49,8 @@ def extract_names(files: Mapping[str, bytes]) -> dict[str, Any]:
                         if isinstance(decl, Declaration) and not (decl.is_view or decl.unknown):
                             key = kind_of(decl), decl.signature
                             declarations[key] = max(declarations.get(key, decl), decl, key=_count_details)
-    abi, room = [], MAX_ABI_BYTES
+    abi = []
+    room = MAX_ABI_BYTES
     for (kind, _), decl in declarations.items():
         entry = {"type": kind, "name": decl.name, "inputs": list(map(_encode_parameter, decl.inputs))}
         if (size := len(json.dumps(entry)) + len(", ")) <= room:

@@ -45,7 +45,8 @@ def check_distinct(paths: Iterable[str]) -> None:
     for path in paths:
         names = path.split("/")
         for depth in range(1, len(names) + 1):
-            prefix, is_file = "/".join(names[:depth]), depth == len(names)
+            prefix = "/".join(names[:depth])
+            is_file = depth == len(names)
             earlier = seen.get(prefix.lower())
             if earlier is not None and (is_file or earlier != (prefix, False)):
                 raise ReleaseError(

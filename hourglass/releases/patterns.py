@@ -46,7 +46,8 @@ class Patterns:
         self._names: list[tuple[str, bool]] = []
         self._anchored: list[tuple[list[str], bool]] = []
         for pattern in patterns:
-            body, is_folder_only = pattern.removesuffix("/"), pattern.endswith("/")
+            body = pattern.removesuffix("/")
+            is_folder_only = pattern.endswith("/")
             if "/" in body:
                 self._anchored.append((body.removeprefix("/").split("/"), is_folder_only))
             else:

@@ -118,7 +118,8 @@ def read_project(folder: Path, config: ReleaseConfig, rules: BuildRules = CURREN
         raise ReleaseError(
             Reason.BUNDLE_TOO_LARGE, f"It has more than {MAX_FILES:,} files, reached at {quoted(paths[-1])}."
         )
-    files, total = {}, 0
+    files = {}
+    total = 0
     abi_files: set[str] = set()
     # Modules come first, because they name the ABI files.
     pending = sorted(paths, key=lambda path: not path.endswith(".py"))
@@ -165,9 +166,11 @@ def would_select(file: Path, config: ReleaseConfig) -> bool:
     """Return True if a file at this relative path would go into the bundle. The file need not exist."""
     if _is_excluded(file, Patterns(config.exclude)):
         return False
-    include, is_selected = Patterns(config.include), True
+    include = Patterns(config.include)
+    is_selected = True
     for step in (*reversed(file.parents[:-1]), file):
-        path, is_folder = step.as_posix(), step != file
+        path = step.as_posix()
+        is_folder = step != file
         is_omitted = _OMITTED_BY_DEFAULT[CURRENT_RULES].matches(path.lower(), is_folder)
         is_selected = include.matches(path, is_folder) or (is_selected and not is_omitted)
     return is_selected or file.as_posix() in ALWAYS_INCLUDED
@@ -193,7 +196,8 @@ def _walk(
     `include` are yielded.
     """
     for name in sorted(os.listdir(root / prefix)):
-        path, entry = prefix + name, root / prefix / name
+        path = prefix + name
+        entry = root / prefix / name
         is_folder = entry.is_dir()
         if path in ALWAYS_INCLUDED:
             yield path

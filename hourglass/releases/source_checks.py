@@ -57,7 +57,8 @@ def find_uses(
     """
     pending = sorted(set(entry_points))
     own_roots = [root for entry in pending for root in _own_roots(files, entry)]
-    uses, seen = SourceUses(), set(pending)
+    uses = SourceUses()
+    seen = set(pending)
     # Code that extends `sys.path` can import from any of the bundle's folders.
     extends_path = any(b"sys.path" in content for path, content in files.items() if path.endswith(".py"))
     if extends_path:

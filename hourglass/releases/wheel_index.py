@@ -59,7 +59,8 @@ def usable_wheels(dependency: Dependency, files: Iterable[IndexFile]) -> list[In
 
     A wheel is left out if this interpreter does not support it, or if its listed hash is not in the lock file.
     """
-    ranks, ranked = _tag_ranks(), []
+    ranks = _tag_ranks()
+    ranked = []
     for file in files:
         supported = [ranks[tag] for tag in wheel_tags(dependency, file) if tag in ranks]
         if supported:
@@ -90,7 +91,8 @@ class WheelFolder:
     """A local folder of wheels, as `pip download` fills it."""
 
     def __init__(self, folder: Path, work: Work | None = None) -> None:
-        self._folder, self._work = folder, work or Work()
+        self._folder = folder
+        self._work = work or Work()
 
     async def files(self, dependency: Dependency) -> list[IndexFile]:
         """List the folder. Raises ReleaseError(INDEX_UNREACHABLE)."""
@@ -115,7 +117,9 @@ class SimpleIndex:
     """
 
     def __init__(self, request: RequestIndex, url: str, work: Work | None = None) -> None:
-        self._request, self._url, self._work = request, URL(url), work or Work()
+        self._request = request
+        self._url = URL(url)
+        self._work = work or Work()
 
     async def files(self, dependency: Dependency) -> list[IndexFile]:
         """Read the package's page. Raises ReleaseError."""

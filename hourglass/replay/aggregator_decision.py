@@ -100,7 +100,8 @@ class _SessionReplay:
         for _ in range(MAX_WAKES):
             if self._wake_at == NEVER or self._wake_at > until or self.decided is not None:
                 return
-            now, self._wake_at = max(now, self._wake_at), NEVER
+            now = max(now, self._wake_at)
+            self._wake_at = NEVER
             self._receive(TimerFired(), now)
 
     def _deliver(self, message: Message, now: float) -> None:
@@ -183,9 +184,12 @@ def _is_response_to(response: AgentResponse, request: PhaseRequest) -> bool:
 
 def _earliest_chain_time(message: Message, terms: AttemptContext) -> ChainTime:
     """Return the earliest chain time at which an honest aggregator would send this message."""
-    slot, began, length_s = message.slot, terms.started_at, terms.duration_s
+    slot = message.slot
+    began = terms.started_at
+    length_s = terms.duration_s
     if slot.tick and terms.plan.ticks:
         schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
-        began, length_s = schedule.due_time(slot.tick), schedule.interval_s
+        began = schedule.due_time(slot.tick)
+        length_s = schedule.interval_s
     rounds = slot.round if isinstance(slot, Slot) and not terms.is_speculative else 0
     return ChainTime(began + rounds * round_timeout_s(length_s))

@@ -82,7 +82,8 @@ def recorded_attempts(recording: Recording) -> tuple[RecordedAttempt, ...]:
                 f"the recording lacks the operator table of {started.operator_set} at {started.reference_timestamp}"
             )
         slot = phase_slot(recording.chain_id, recording.state_machine, started)
-        inputs, completed = events.inputs(phase), events.completion_event
+        inputs = events.inputs(phase)
+        completed = events.completion_event
         is_speculative = completed is not None and completed.round >= FIRST_SPECULATIVE_ROUND
         terms = AttemptContext(
             _choose_aggregator(completed, recording.aggregators),
@@ -122,7 +123,8 @@ def _choose_aggregator(completed: PhaseCompleted | None, allowlist: tuple[Addres
 
 
 def _check_events(recording: Recording) -> None:
-    definition, events = recording.workflow.definition, [recorded.event for recorded in recording.events]
+    definition = recording.workflow.definition
+    events = [recorded.event for recorded in recording.events]
     for event in events:
         if event.execution_id != recording.execution_id:
             raise ValueError("the recording contains an event of another execution")
@@ -157,7 +159,8 @@ def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
     The results of recorded ticks come first, and the phase's own result comes last. Returns nothing if the phase has no
     result.
     """
-    completed, terms = attempt.completion_event, attempt.terms
+    completed = attempt.completion_event
+    terms = attempt.terms
     if completed is None:
         return ()
     phase_result = DecidedSlot(terms.slot.in_round(completed.round), completed.result)

@@ -67,7 +67,8 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
         attempt, tools
     )
     if not ticks and attempt.completion_event is not None:
-        slot, recorded = attempt.terms.slot, decode_for_display(attempt.completion_event.result).text
+        slot = attempt.terms.slot
+        recorded = decode_for_display(attempt.completion_event.result).text
         return [
             RerunResult(
                 slot.phase_index,
@@ -95,7 +96,8 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
 async def _rerun(
     decided: DecidedSlot, attempt: RecordedAttempt, workflow: Workflow, tools: ReplayTools
 ) -> RerunResult:
-    recorded_phase, slot = attempt.terms.phase, decided.slot
+    recorded_phase = attempt.terms.phase
+    slot = decided.slot
 
     def compared(verdict: ReplayVerdict, recorded: str, now: str) -> RerunResult:
         return RerunResult(
@@ -163,14 +165,13 @@ def _awaits_event(phase: PhaseDefinition) -> bool:
 
 def _format_typed_result(value: bytes, phase: Phase[object], tick: Tick) -> str:
     """Format a value using the phase's declared type, falling back to generic formatting if it cannot be decoded."""
-    ending, kind = "", phase.result_type
+    ending = ""
+    kind = phase.result_type
     if tick:
         observed = decode_certified_value(value)
-        value, kind, ending = (
-            observed.value,
-            phase.value_type,
-            ", and the series ends" if observed.stop else "",
-        )
+        value = observed.value
+        kind = phase.value_type
+        ending = ", and the series ends" if observed.stop else ""
     try:
         return truncate(repr(kind.decode(value)), MAX_CHARACTERS) + ending
     except ValueError:

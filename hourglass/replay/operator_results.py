@@ -176,7 +176,8 @@ async def _run_duty(
 
 def _require_quorum_within_tolerance(proposal: Proposal, snapshot: ChainSnapshot, result: bytes) -> None:
     """Raise `RefusedError` if so many of the proposal's observations are far from the result that no quorum signs."""
-    table, phase = snapshot.table, snapshot.phase
+    table = snapshot.table
+    phase = snapshot.phase
     distant = {each.operator for each in proposal.observations if find_deviation(phase, each.value, result)}
     willing = table.weight_of(table.members - distant)
     if distant and not quorum_reached(willing, table.total_weights, phase.consensus_threshold):
@@ -258,7 +259,8 @@ class ReplayIO:
 
     async def run_handler(self, request: PhaseRequest, evidence: ChainSnapshot, met: ConditionMet) -> bytes:
         """Run the handler. Raises `HandlerError`, or `ChainError` if its chain reads cannot be repeated."""
-        code, past = Invocation(request, evidence, self.me.operator), self.tools.past_chain
+        code = Invocation(request, evidence, self.me.operator)
+        past = self.tools.past_chain
         if past is not None:
             restored = await restore_kept_calls(request, self.tools.workflow.definition, past.chain)
             code = await past.add_chain_context(
@@ -326,7 +328,8 @@ def _reconstruct_chain_state(
     attempt: RecordedAttempt, workflow: RegisteredWorkflow, as_of: ChainTime
 ) -> ChainSnapshot:
     """Reconstruct the chain state that an agent read while the attempt was open."""
-    terms, started = attempt.terms, attempt.terms.started
+    terms = attempt.terms
+    started = attempt.terms.started
     view = PhaseView(
         as_of=as_of,
         execution_status=ExecutionStatus.RUNNING,

@@ -41,19 +41,20 @@ class HistoricalChain:
         The copy gets the data that the phase waited for, and the block at which the handler reads the chain. A
         recording stores only timestamps, so the block numbers are looked up on the chain.
         """
-        event, found = decode_event_payload(code.request.payload), None
+        event = decode_event_payload(code.request.payload)
+        found = None
         # An endpoint may have pruned the event's receipt. Only a handler that reads its position then fails.
         with suppress(ChainError):
             found = None if event is None else await locate_starting_event(self.chain, event)
         snapshot = replace(code.snapshot, event_position=None if found is None else found[1])
         code = replace(code, snapshot=snapshot, other_chains=self.others)
-        evidence, phase = code.snapshot, code.snapshot.phase
-        began, ended = (
-            await self._find_block_at_time(evidence.view.started_at),
-            await self._find_block_at_time(ended_at),
-        )
+        evidence = code.snapshot
+        phase = code.snapshot.phase
+        began = await self._find_block_at_time(evidence.view.started_at)
+        ended = await self._find_block_at_time(ended_at)
         view = replace(evidence.view, started_block=began.block, block=ended.block, as_of=ended.time)
-        past_evidence, met = replace(evidence, view=view), ConditionMet()
+        past_evidence = replace(evidence, view=view)
+        met = ConditionMet()
         if PLANS[phase.phase_type].gated and phase.options.trigger_mode is TriggerMode.OPERATORS:
             identity = replace(me, deliveries=self.deliveries)
             past_code = replace(code, snapshot=past_evidence)
@@ -69,11 +70,13 @@ class HistoricalChain:
 
     async def _find_block_at_time(self, timestamp: ChainTime) -> ReadBlock:
         """Return the first block at or after the timestamp, or the head block if there is none."""
-        number, head = await self.chain.start_block(), await self.chain.head()
+        number = await self.chain.start_block()
+        head = await self.chain.head()
         first = await self.chain.block(BlockNumber(number))
         if first is None:
             raise ChainError(Reason.STATE_UNAVAILABLE, f"The endpoint has no block {number}.")
-        early, late = ReadBlock(first.number, first.timestamp), ReadBlock(head.number, head.timestamp)
+        early = ReadBlock(first.number, first.timestamp)
+        late = ReadBlock(head.number, head.timestamp)
         return await first_block_at_or_after(timestamp, early, late, self.chain) or late
 
 

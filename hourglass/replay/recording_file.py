@@ -152,7 +152,8 @@ WORKFLOW = dataclass_shape(
 
 # ── Operator tables ───────────────────────────────────────────────────────────────────────────────────
 
-_G1, _G2 = fixed_bytes(G1_BYTES), fixed_bytes(G2_BYTES)
+_G1 = fixed_bytes(G1_BYTES)
+_G2 = fixed_bytes(G2_BYTES)
 G1 = FieldCodec(G1Point.to_bytes, lambda value: G1Point.from_bytes(_G1.unpack(value)), _G1.schema)
 G2 = FieldCodec(
     G2Point.to_bytes, lambda value: G2Point.from_bytes(_G2.unpack(value), default_backend()), _G2.schema
@@ -313,7 +314,9 @@ def unwrap_content(data: bytes) -> bytes:
     file = _unpack_msgpack(data)
     if not isinstance(file, dict) or file.get("t") != KIND:
         raise _unusable_error("The file is not a recording.")
-    version, packed, expected = file.get("v"), file.get("z"), file.get("h")
+    version = file.get("v")
+    packed = file.get("z")
+    expected = file.get("h")
     if type(version) is not int or version != VERSION:
         raise _unusable_error(
             f"The file has format version {str(version)[:20]}, but this release reads only version {VERSION}."

@@ -155,7 +155,8 @@ class _VerifiedSignatures:
 
 def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _VerifiedSignatures:
     """Verify observations individually, and verify the attestations of each digest as a batch."""
-    found, table = _VerifiedSignatures(), attempt.terms.table
+    found = _VerifiedSignatures()
+    table = attempt.terms.table
     signed: dict[Digest, list[tuple[Address, Signature]]] = defaultdict(list)
     for recorded in attempt.messages:
         match recorded.message:
@@ -250,14 +251,16 @@ async def _check_value(decided: DecidedSlot, attempt: RecordedAttempt, tools: Re
 
 
 def _check_decision(attempt: RecordedAttempt, decided: ReplayedDecision | None) -> ReplayFinding:
-    subject, completed = "decision", attempt.completion_event
+    subject = "decision"
+    completed = attempt.completion_event
     if decided is None:
         if completed is None:
             return match_finding(subject, "no result reached a quorum, as in the original run")
         return missing_data_finding(
             subject, "the recorded responses do not reach a quorum, so some responses were not recorded"
         )
-    total, threshold = attempt.terms.table.total_weights[0], attempt.terms.phase.consensus_threshold
+    total = attempt.terms.table.total_weights[0]
+    threshold = attempt.terms.phase.consensus_threshold
     summary = (
         f"{format_result(decided.result)} in {format_round(decided.round)}, signed by {decided.stake} of "
         f"{total} stake where "
@@ -279,7 +282,8 @@ def _check_decision(attempt: RecordedAttempt, decided: ReplayedDecision | None) 
 def _check_certificate(
     attempt: RecordedAttempt, completed: PhaseCompleted, signatures: _VerifiedSignatures, tools: ReplayTools
 ) -> ReplayFinding:
-    subject, table = "certificate", attempt.terms.table
+    subject = "certificate"
+    table = attempt.terms.table
     if not attempt.certificate:
         return missing_data_finding(
             subject, "the certificate was not found in the transaction that submitted the result"
@@ -324,7 +328,8 @@ def _cached_non_signers(certificate: AnyCertificate) -> frozenset[int]:
 def _rebuild_certificate(
     attempt: RecordedAttempt, certificate: AnyCertificate, signatures: _VerifiedSignatures, tools: ReplayTools
 ) -> ReplayFinding:
-    subject, table = "certificate", attempt.terms.table
+    subject = "certificate"
+    table = attempt.terms.table
     signers = signers_of(certificate, table)
     known = signatures.valid.get(table.digest(certificate.message_hash), {})
     missing = signers - known.keys()

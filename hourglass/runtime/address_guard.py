@@ -61,7 +61,8 @@ HOST_NAME = re.compile(r"(?:[a-z0-9_-]{1,63}\.)*(?!(?:\d+|0x[0-9a-f]*)\Z)[a-z0-9
 addresses.
 """
 UNSAFE_CHARACTER = re.compile(r"[\x00-\x20\x7f]")
-FORBIDDEN, PROXY_AUTHENTICATION_REQUIRED = 403, 407
+FORBIDDEN = 403
+PROXY_AUTHENTICATION_REQUIRED = 407
 INTERNAL_NAME = re.compile(r"[^.]+|.*\.(?:localhost|localdomain|local|internal|arpa|corp|home|lan|svc)")
 """Matches names that no public server has: single labels, and the domains of private networks (RFC 6761, 6762 and
 8375), of clouds' metadata services and of Kubernetes. A proxy would resolve them inside its own network.
@@ -143,7 +144,8 @@ class AddressGuard:
             raise _forbidden("The URL contains a space or a control character; percent-encode it.")
         try:
             parsed = URL(url)
-            host, port = host_of(parsed), parsed.port
+            host = host_of(parsed)
+            port = parsed.port
         except URL_ERRORS:
             raise _forbidden("The URL's host or port is invalid.") from None
         is_exempt = self._is_exempt(host, port)

@@ -61,7 +61,8 @@ class _Queue(Generic[T, R]):
         return await result
 
     def _start_batch(self, backend: Backend) -> None:
-        batch, self._waiting = self._waiting[:MAX_BATCH_SIZE], self._waiting[MAX_BATCH_SIZE:]
+        batch = self._waiting[:MAX_BATCH_SIZE]
+        self._waiting = self._waiting[MAX_BATCH_SIZE:]
         entropy = secrets.token_bytes(len(batch) * COEFFICIENT_BYTES)
         items = [item for item, _ in batch]
         work = asyncio.get_running_loop().run_in_executor(None, self.check, items, backend, entropy)

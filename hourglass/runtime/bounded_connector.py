@@ -71,7 +71,8 @@ class _BoundedHandler(ResponseHandler):
         self._responses = 0
 
     def set_response_params(self, **options: Any) -> None:
-        self.is_idle, self._responses = False, 0
+        self.is_idle = False
+        self._responses = 0
         super().set_response_params(**options)
 
     def feed_data(self, data: Any, size: int = 0) -> None:

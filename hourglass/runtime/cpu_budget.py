@@ -36,7 +36,8 @@ class CpuBudget:
     def __init__(
         self, share: float = DEFAULT_SHARE, cpu_clock: Callable[[], float] = time.thread_time
     ) -> None:
-        self._share, self._cpu_clock = share, cpu_clock
+        self._share = share
+        self._cpu_clock = cpu_clock
         self._repaid_at = float("-inf")
         self._queue = asyncio.Lock()
         self.measured_s = 0.0
@@ -66,7 +67,8 @@ class CpuBudget:
     @contextmanager
     def charging(self) -> Iterator[None]:
         """Measure the CPU time of the `with` block and subtract it from the budget. The block must not await."""
-        now, started = self._now(), self._cpu_clock()
+        now = self._now()
+        started = self._cpu_clock()
         try:
             yield
         finally:

@@ -26,7 +26,8 @@ def import_aiohttp() -> None:
     import ssl  # shell completion loads this module, and needs no TLS
 
     paths = ssl.get_default_verify_paths()
-    variable, previous = paths.openssl_cafile_env, os.environ.get(paths.openssl_cafile_env)
+    variable = paths.openssl_cafile_env
+    previous = os.environ.get(paths.openssl_cafile_env)
     if paths.cafile and paths.capath and is_bundle_redundant(Path(paths.cafile), Path(paths.capath)):
         os.environ[variable] = os.devnull
     try:

@@ -205,10 +205,12 @@ async def serve_chain_read(
                 reader = await open_chain(chain_id)
                 return {"value": [reader.block, reader.time]}
             case ["on", int(chain_id), *read]:
-                source, request = (await open_chain(chain_id)).source, read
+                source = (await open_chain(chain_id)).source
+                request = read
         match request:
             case ["at", int(block), *read] if block >= 0:
-                source, request = await source.at(BlockNumber(block)), read
+                source = await source.at(BlockNumber(block))
+                request = read
         match request:
             case ["calls", list(calls)] if all(_is_call(call) for call in calls):
                 results = await source.call_many(_split_calls(calls))

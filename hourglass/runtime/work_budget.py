@@ -11,8 +11,10 @@ from hourglass.runtime.token_bucket import TokenBucket
 
 T = TypeVar("T")
 
-BYTES_PER_S, BURST_BYTES = 512 * 1024, 32 * 1024 * 1024
-CPU_SHARE, BURST_CPU_S = 0.25, 2.0
+BYTES_PER_S = 512 * 1024
+BURST_BYTES = 32 * 1024 * 1024
+CPU_SHARE = 0.25
+BURST_CPU_S = 2.0
 
 
 class Work:

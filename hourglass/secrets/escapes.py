@@ -71,7 +71,8 @@ def escape_tolerant_pattern(text: str) -> str:
     takes linear time, however many ways there are to read an escape.
     """
     head = match[0] if (match := ALPHANUMERIC.match(text)) else ""
-    rest, groups = text[len(head) :], []
+    rest = text[len(head) :]
+    groups = []
     for unit in UNIT.finditer(rest):
         backslashes, symbol, word = unit.groups()
         # The next unit starts with a symbol. This decides whether `%25` is an escape, or `%` and then `25`.
@@ -96,7 +97,8 @@ def _symbol_pattern(piece: str) -> str:
 @cache
 def escaped_pattern(character: str) -> str:
     """Return a pattern that matches the escaped forms of a character. It must not be a letter, digit or backslash."""
-    code, utf16 = ord(character), character.encode("utf-16-be", "replace").hex()
+    code = ord(character)
+    utf16 = character.encode("utf-16-be", "replace").hex()
     names = {name[:-1].lower() for name, text in html5.items() if text == character and name.endswith(";")}
     escapes = [
         "".join(f"(?:%(?:25)?|{BACKSLASHES}x){byte:02x}" for byte in character.encode("utf-8", "replace")),

@@ -173,7 +173,8 @@ def copy_permissions(path: Path, like: Path, but: int = 0) -> None:
     """
     if not POSIX:
         return
-    reference, uid = like.stat(), os.geteuid()
+    reference = like.stat()
+    uid = os.geteuid()
     mode = stat.S_IMODE(reference.st_mode) & ~but
     if reference.st_uid != uid and uid != 0:
         # Only root can change a file's owner, so grant access through the group instead.

@@ -234,7 +234,8 @@ def _secret_encodings(source: str, secret: Secret) -> Iterator[_SecretEncoding]:
     if not _is_distinctive(value):
         return
     if isinstance(value, bytes):
-        binary, texts = value, set[str]()
+        binary = value
+        texts = set[str]()
     elif secret.is_literal:
         yield _SecretEncoding(source, secret, value)
         return
@@ -286,7 +287,8 @@ class UnwrappedText:
     def __init__(self, original: str) -> None:
         self.text = ""
         self._original = original
-        self._starts, self._original_starts = [0], [0]
+        self._starts = [0]
+        self._original_starts = [0]
 
     def build(self) -> Iterator[None]:
         """Compute the `text` attribute in steps, yielding after each block of input."""

@@ -87,7 +87,8 @@ class Prefilter:
         """Return True if no needle occurs in the text. False means that the text must be searched."""
         if len(text) > MAX_PREFILTERED_LENGTH or not text.isascii() or ESCAPE_START.search(text):
             return False
-        data, salt = text.encode().replace(b" ", b"+"), self._salt
+        data = text.encode().replace(b" ", b"+")
+        salt = self._salt
         return self._salted.isdisjoint(
             [
                 salt + run[start : start + length]
@@ -106,7 +107,8 @@ class _Mismatches(dict[int, int]):
     def __init__(self, data: bytes, everywhere: int) -> None:
         padding = everywhere >> len(data) << len(data)
         planes = [(plane | padding, plane ^ everywhere) for plane in _bit_planes(data)]
-        self._low, self._high = _combine_planes(planes[:4]), _combine_planes(planes[4:])
+        self._low = _combine_planes(planes[:4])
+        self._high = _combine_planes(planes[4:])
 
     def __missing__(self, byte: int) -> int:
         self[byte] = mask = self._low[byte & 0xF] | self._high[byte >> 4]
@@ -142,7 +144,8 @@ class Haystack:
     """A text that is prepared once for any number of searches."""
 
     def __init__(self, text: str) -> None:
-        self._text, self._data = text, _low_bytes(text)
+        self._text = text
+        self._data = _low_bytes(text)
         self._everywhere = (1 << len(text) + PADDING) - 1
         self._runs = [self._data.translate(table) for table in MEMBERSHIP]
         self._escapes: dict[int, int] | None = None
@@ -157,7 +160,8 @@ class Haystack:
         if b"\1" * needle.length not in self._runs[needle.alphabet]:
             return iter(())
         # Bit `i` is set unless the part of the needle that has been read so far starts at position `i`.
-        failed, plain = 0, self._plain
+        failed = 0
+        plain = self._plain
         for piece in needle.pieces:
             if isinstance(piece, bytes):
                 for byte in piece:
@@ -207,7 +211,8 @@ def replace_secret(text: str, secret: str, replacement: str) -> str:
         while True:
             next(steps)
     except StopIteration as done:
-        kept, position = [], 0
+        kept = []
+        position = 0
         for start in done.value if secret else ():
             if start >= position and text.startswith(secret, start):
                 kept.append(text[position:start])

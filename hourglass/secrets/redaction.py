@@ -128,7 +128,8 @@ async def check_result(result: bytes, inputs: Iterable[bytes], known: KnownSecre
 
 
 def _replace_spans(text: str, spans: list[tuple[int, int]]) -> str:
-    kept, position = [], 0
+    kept = []
+    position = 0
     for start, end in spans:
         kept.append(text[position:start])
         position = end

@@ -92,7 +92,8 @@ class _ValueParser:
             end = self.text.find(quote, self.position + 1)
             if end < 0:
                 raise ValueError(f"the closing quote {quote} is missing")
-            value, self.position = self.text[self.position + 1 : end], end + 1
+            value = self.text[self.position + 1 : end]
+            self.position = end + 1
             return value
         start = self.position
         while self.position < len(self.text) and self.text[self.position] not in DELIMITERS:

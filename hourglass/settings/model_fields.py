@@ -108,7 +108,8 @@ def iter_setting_values(value: object, path: SettingPath = ()) -> Iterator[tuple
 
 def suggest_setting(model: type[BaseModel], path: SettingPath) -> SettingPath | None:
     """Suggest the setting that a misspelled path refers to: a similar name, or the same name in another section."""
-    block, name = path[:-1], str(path[-1])
+    block = path[:-1]
+    name = str(path[-1])
     for close in get_close_matches(name, field_names(annotation_at(model, block)), n=1):
         return (*block, close)
     return next((candidate for candidate in iter_setting_paths(model) if candidate[-1] == name), None)

@@ -108,7 +108,8 @@ def _to_basis_points(value: object) -> object:
 
 
 _INTEGER_OR_TEXT = WithJsonSchema({"type": ["integer", "string"]})
-_PERCENTAGE, _AMOUNT = "% *$", "(wei|nano|ether)$"
+_PERCENTAGE = "% *$"
+_AMOUNT = "(wei|nano|ether)$"
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,7 +69,8 @@ def read_overrides(
 
     An override of a whole section is listed before the overrides of settings inside that section.
     """
-    valid, ignored = [], []
+    valid = []
+    ignored = []
     for variable, text in environment.items():
         if not variable.startswith(PREFIX):
             continue
@@ -101,7 +102,8 @@ def with_override(values: Any, path: SettingPath, value: object) -> Any:
     """
     if not path:
         return value
-    part, below = path[0], path[1:]
+    part = path[0]
+    below = path[1:]
     if isinstance(part, int):
         entries = [] if values is None else values
         if not isinstance(entries, list) or part > len(entries):
@@ -149,7 +151,8 @@ def _resolve_path(model: type[BaseModel], words: list[str]) -> tuple[SettingPath
             named = int(word)
         if named is None:
             return (*path, word.lower()), None
-        path, annotation = (*path, named), child_annotation(annotation, named)
+        path = (*path, named)
+        annotation = child_annotation(annotation, named)
     return path, annotation
 
 
@@ -213,7 +216,8 @@ class RawSettings:
 
     def with_overrides(self, environment: Mapping[str, str], model: type[BaseModel]) -> "RawSettings":
         """Return a copy of these settings with the environment variable overrides applied."""
-        values, variables = self.values, {}
+        values = self.values
+        variables = {}
         overrides, unfit = read_overrides(environment, model)
         for override in overrides:
             try:

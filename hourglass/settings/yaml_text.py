@@ -117,7 +117,9 @@ class YamlText:
 
     def find_misread_numbers(self, within: "SettingPath" = ()) -> list[tuple[TextPosition, str, object]]:
         """Return the position, text and value of each number that looks decimal or like a time, but is neither."""
-        misread, pending, seen = [], [self._find_node(within)[1]], set()
+        misread = []
+        pending = [self._find_node(within)[1]]
+        seen = set()
         while pending:
             if (node := pending.pop()) in seen:
                 continue
@@ -138,7 +140,8 @@ class YamlText:
         return list(filter(None, GROUPED_NUMBER.findall(source)))
 
     def _find_node(self, path: "SettingPath") -> tuple[yaml.Mark | None, yaml.Node | None]:
-        node, mark = self._root, None
+        node = self._root
+        mark = None
         for part in path:
             match node, part:
                 case yaml.MappingNode(), _:
@@ -146,7 +149,8 @@ class YamlText:
                     entry = next((pair for pair in reversed(node.value) if pair[0].value == str(part)), None)
                     if entry is None:
                         return None, None
-                    mark, node = entry[0].start_mark, entry[1]
+                    mark = entry[0].start_mark
+                    node = entry[1]
                 case yaml.SequenceNode(), int() if part < len(node.value):
                     node = node.value[part]
                     mark = node.start_mark

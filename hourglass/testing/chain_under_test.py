@@ -19,14 +19,13 @@ SET, OTHER_SET, NO_SET = 1, 2, 3
 """The numbers of the operator sets used in tests. `SET` and `OTHER_SET` have an operator table, and `NO_SET` has none.
 """
 FOREIGN_AVS = Address(b"\xfa" * 20)
-MAIN_SET_ID, OTHER_SET_ID, FOREIGN_SET_ID = (
-    OperatorSetId(LOCAL_AVS, SET),
-    OperatorSetId(LOCAL_AVS, OTHER_SET),
-    OperatorSetId(FOREIGN_AVS, SET),
-)
+MAIN_SET_ID = OperatorSetId(LOCAL_AVS, SET)
+OTHER_SET_ID = OperatorSetId(LOCAL_AVS, OTHER_SET)
+FOREIGN_SET_ID = OperatorSetId(FOREIGN_AVS, SET)
 KEYS = tuple(SecretKey(7_000 + index) for index in range(len(WEIGHTS)))
 OPERATORS = tuple(Address(bytes([index + 1]) * 20) for index in range(len(WEIGHTS)))
-FIRST, SECOND = PhaseIndex(0), PhaseIndex(1)
+FIRST = PhaseIndex(0)
+SECOND = PhaseIndex(1)
 THIRD_PARTY = Account(address_of(b"\x21" * 32), b"\x21" * 32)
 ROUND_0 = Round(0)
 TIMEOUT_S = 600

@@ -119,7 +119,8 @@ def build_mock_consumers(
             StubConsumer(act, workflow.phases, [] if errors is None else errors).handle_result
         )
     payloads = workflow._payloads if len(workflow._payloads or ()) < 2 else None
-    definition, ages_s = workflow.compile(), dict[Address, dict[int, int]]()
+    definition = workflow.compile()
+    ages_s = dict[Address, dict[int, int]]()
     for phase, compiled in zip(workflow.phases, definition.phases, strict=True):
         if phase.value_type in (CALL, CALLS) and (consumer := phase.settings.consumer):
             age_s = default_result_age_s(compiled, phase.settings.calls_expire_s, payloads, workflow._rules)

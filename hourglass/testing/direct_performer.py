@@ -94,7 +94,8 @@ class DirectPerformer:
         return python_worker.reduce(self._find_workflow(reduction.definition_hash), request)
 
     async def _run(self, function: Callable[..., Awaitable[T]], work: PerformerCall, timeout_s: float) -> T:
-        workflow, request = self._find_workflow(work.definition_hash), self._request(work, timeout_s)
+        workflow = self._find_workflow(work.definition_hash)
+        request = self._request(work, timeout_s)
         with work.outages.explaining_errors():
             return await _run_with_timeout(timeout_s, function(workflow, request, _chain_source(work)))
 

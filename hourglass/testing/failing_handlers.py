@@ -67,11 +67,14 @@ async def waiting(
     """
     # A new block can change the outcome, so failures are counted per block.
     failures: dict[tuple[str, ObservationSlot, int], dict[Address, int]] = {}
-    summary, cause, is_waiting = f"Timed out after {timeout_s:.0f} s.", None, True
+    summary = f"Timed out after {timeout_s:.0f} s."
+    cause = None
+    is_waiting = True
 
     def count(kind: str, code: Invocation, error: HandlerError | None) -> None:
         nonlocal summary, cause, is_waiting
-        slot, snapshot = code.request.slot, code.snapshot
+        slot = code.request.slot
+        snapshot = code.snapshot
         if not is_waiting or timeout.expired() or snapshot.is_speculative or not is_awaited(slot):
             return
         counts = failures.setdefault((kind, slot, snapshot.view.block), {})

@@ -185,7 +185,8 @@ def _build_chain_reader(
     block: BlockNumber,
     time: ChainTime,
 ) -> ChainReader:
-    source, declared = StubChain(build_mock_contracts(chain), block, time=time), phase.permissions.chains
+    source = StubChain(build_mock_contracts(chain), block, time=time)
+    declared = phase.permissions.chains
     others = StubChains(declared, build_mock_chains(chains, declared), source, time)
     return ChainReader(block, time, source, open_chain=others, _forwarders=forwarders_of(phase))
 
@@ -228,10 +229,12 @@ def _agree_on_keys(phase: Phase[Any], observations: list[Weighed[dict[str, int]]
     needed = quorum_weights(
         [StakeWeight(sum(each.weight for each in observations))], phase.settings.threshold
     )
-    tolerance, values = None if phase.tolerance is None else phase.tolerance.per_key, {}
+    tolerance = None if phase.tolerance is None else phase.tolerance.per_key
+    values = {}
     for key in dict.fromkeys(key for each in observations for key in each.value):
         reported = [Weighed(each.value[key], each.weight) for each in observations if key in each.value]
-        numbers, stakes = [each.value for each in reported], [each.weight for each in reported]
+        numbers = [each.value for each in reported]
+        stakes = [each.weight for each in reported]
         if sum(stakes) < needed[0]:
             continue
         median = stake_weighted_median.reduce(reported)
@@ -248,7 +251,8 @@ def _require_quorum_within_tolerance(
     if phase.tolerance is None:
         return
     has_alarms = phase.result_type.python_type is Found
-    total, signing = sum(each.weight for each in observations), 0
+    total = sum(each.weight for each in observations)
+    signing = 0
     for each in observations:
         observed = phase.value_type.encode(each.value)
         if not (has_alarms and is_alarm(observed) != is_alarm(result)):
@@ -297,10 +301,8 @@ async def _check_value(phase: Phase[Any], context: Context, value: object, *, st
         required_stake=settings.required_stake,
         consensus_threshold=settings.threshold,
     )
-    encoded, limit = (
-        await encode_result(phase, context, value, stop),
-        observation_limit(definition, OPERATORS),
-    )
+    encoded = await encode_result(phase, context, value, stop)
+    limit = observation_limit(definition, OPERATORS)
     require_value_size(encoded, definition, ContractKind.PHASE, limit)
     if definition.is_stream:
         encode_stream_tick(TickValue.decode(encoded), definition, _tick_schedule(phase), limit, Tick(1), 0)

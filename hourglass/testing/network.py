@@ -167,7 +167,9 @@ async def memory_network(
     for contract in mock_contracts.values():
         for log in contract.at(ledger.head.number).logs:
             ledger.emit_log(contract.address, log.topics, log.data)
-    endpoint, workflow_id, consumer_errors = MemoryChain(ledger), NO_WORKFLOW, list[Exception]()
+    endpoint = MemoryChain(ledger)
+    workflow_id = NO_WORKFLOW
+    consumer_errors = list[Exception]()
     if not workflow.has_only_tasks:
         ledger.code.update(build_mock_consumers(workflow, consumers or {}, consumer_errors))
         deploy_forwarders(ledger, ADMIN.address, workflow.compile())
@@ -205,7 +207,8 @@ async def memory_network(
 
 
 async def _register_workflow(workflow: Workflow, chain: MemoryChain) -> WorkflowId:
-    sender, definition = TransactionSender(chain, ADMIN), workflow.compile()
+    sender = TransactionSender(chain, ADMIN)
+    definition = workflow.compile()
     registered = (await register(sender, definition)).event.workflow_id
     if definition.consumers:
         await set_consumers(sender, MemoryDeliveries(chain), registered, definition)

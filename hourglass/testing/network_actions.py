@@ -144,8 +144,10 @@ class NetworkActions(NetworkWaits):
         require_kind("schedule", schedule, Schedule, "the schedule that `Workflow.every` returned")
         require_kind("span", span, timedelta, "a timedelta")
         name = self.ledger.latest_block.state.workflows[self.workflow_id].definition.name
-        schedules, sender = MemorySchedules(self.chain), TransactionSender(self.chain, ADMIN)
-        now, limits = self.ledger.head.timestamp, SpendingLimits(UNLIMITED_WEI, UNLIMITED_WEI, schedule.runs)
+        schedules = MemorySchedules(self.chain)
+        sender = TransactionSender(self.chain, ADMIN)
+        now = self.ledger.head.timestamp
+        limits = SpendingLimits(UNLIMITED_WEI, UNLIMITED_WEI, schedule.runs)
         await sender.send(
             build_create_call(SCHEDULES, ADMIN.address, name, schedule, limits, now, UNLIMITED_WEI)
         )

@@ -34,7 +34,8 @@ from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.1
-WAIT_TIMEOUT_S, WAIT_BLOCKS = 120.0, 20
+WAIT_TIMEOUT_S = 120.0
+WAIT_BLOCKS = 20
 COMPLETED_TOPIC = "0x" + keccak(b"WorkflowCompleted(bytes32)").hex()
 EXTRA_GAS = 200_000
 """The gas that a transaction gets beyond twice its estimate. A lending market, for example, accrues interest only if

@@ -133,7 +133,8 @@ class StubChain:
             require_recent_events(blocks, (blocks - 1) * BLOCK_S, self.block)
         else:
             self.budget.count_fixed_range(blocks)
-        end, own = self.block if last is None else last, BlockNumber(self.block + self.blocks_ago)
+        end = self.block if last is None else last
+        own = BlockNumber(self.block + self.blocks_ago)
         found = [
             SeenEvent(emitter, log.topics, log.data, block, index, bytes(WORD_BYTES))
             for emitter in alternatives(emitters)
@@ -149,7 +150,8 @@ class StubChain:
         return mock_account(self.contracts, account, self.block)
 
     def _header(self, number: BlockNumber) -> BlockHeader:
-        own, parent = mock_block_hash(number), mock_block_hash(number - 1)
+        own = mock_block_hash(number)
+        parent = mock_block_hash(number - 1)
         return BlockHeader(
             number, own, parent, ChainTime(max(0, self.time - (self.block - number) * BLOCK_S))
         )

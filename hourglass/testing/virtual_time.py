@@ -89,7 +89,8 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
 
         Timers keep their order and up to `grace_s` of their remaining time, so a request in flight does not time out.
         """
-        before, self._now = self._now, self._now + seconds
+        before = self._now
+        self._now = self._now + seconds
         for timer in self._scheduled:  # type: ignore[attr-defined]
             timer._when = max(timer.when(), self._now + min(timer.when() - before, grace_s))
         self._minimize_clock_resolution()

@@ -111,7 +111,8 @@ The contract ignores the marker. To the contract, a stream is a series with one 
 
 def is_stream_metadata(metadata: bytes) -> bool:
     """Return True if a CONTINUOUS phase's metadata marks the phase as a stream (`keep="latest"`)."""
-    updates, reducer = metadata[WORD_BYTES : 2 * WORD_BYTES], metadata[4 * WORD_BYTES :]
+    updates = metadata[WORD_BYTES : 2 * WORD_BYTES]
+    reducer = metadata[4 * WORD_BYTES :]
     return int.from_bytes(updates, "big") == 1 and reducer.startswith(STREAM_PREFIX.encode())
 
 

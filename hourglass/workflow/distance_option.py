@@ -20,9 +20,11 @@ def split_distance(option: Any) -> tuple[BasisPoints, int | Decimal] | None:
         case (share, amount):
             pass
         case str():
-            share, amount = option, 0
+            share = option
+            amount = 0
         case _:
-            share, amount = "0%", option
+            share = "0%"
+            amount = option
     if not isinstance(share, str) or not (percent := PERCENT.fullmatch(share)) or not _is_amount(amount):
         return None
     bps = Decimal(percent[1]) * BASIS_POINTS_PER_PERCENT

@@ -38,7 +38,8 @@ MAX_TICKS = 168
 """The maximum length of a series: one week of hourly ticks. A series of 168 integers just fits in a result."""
 MAX_STREAM_TICKS = 7 * 24 * 3_600
 """The maximum number of ticks of a stream: one per second for a week."""
-TIME_BYTES, COUNT_BYTES = 8, 4
+TIME_BYTES = 8
+COUNT_BYTES = 4
 HEADER_BYTES = 1 + TIME_BYTES + COUNT_BYTES
 MAX_ACTION_BYTES = 2_560
 """The maximum size of a value of `Workflow.watch`. It has room for a `performData` of 2,000 bytes."""

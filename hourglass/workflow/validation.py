@@ -230,7 +230,8 @@ def _check_fallbacks(definition: WorkflowDefinition) -> None:
     phases = definition.phases
     primary_of: dict[int, int] = {}
     for index, phase in enumerate(phases):
-        fallback, has_fallback = phase.options.fallback_phase, phase.fallback is not None
+        fallback = phase.options.fallback_phase
+        has_fallback = phase.fallback is not None
         where = _phase_label(index, phase)
         if (fallback and not has_fallback) or (
             has_fallback and (fallback == index or not 0 <= fallback < len(phases))

@@ -697,8 +697,8 @@ MUTANTS = (
         "stream fees count absences in settled periods",
         "an operator loses fees twice for one missed tick",
         PAID_STREAM,
-        "max(first - self._first, 0), min(",
-        "0, min(",
+        "low = max(first - self._first, 0)",
+        "low = 0",
         test="tests/unit/aggregator/extensions/fees/test_attendance.py::test_only_a_periods_own_ticks_count",
     ),
     Mutant(

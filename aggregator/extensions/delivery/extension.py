@@ -141,7 +141,8 @@ class DeliveryExtension(Extension):
         core: NodeCore,
     ) -> None:
         reports = reports if other_chains else None
-        self._causes, self._payers = core.source.causes, payers
+        self._causes = core.source.causes
+        self._payers = payers
         self._contracts = [contract for contract in (deliveries, reports) if contract is not None]
         self._local = None if deliveries is None else _build_local_job(core, deliveries)
         self._remote: list[ReportWork] = []

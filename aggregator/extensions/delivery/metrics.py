@@ -168,7 +168,8 @@ class DepositForecasts:
         """Record a feed's latest reading of its deposit, and return the time at which the deposit runs out."""
         if (account := tracked.offer.account) is None:
             return None
-        key, now = (work.chain.chain_id, tracked.value.creator), int(work.chain.clock())
+        key = (work.chain.chain_id, tracked.value.creator)
+        now = int(work.chain.clock())
         spent = self._spent.get(key, RecentSpending())
         reserved_wei = tracked.offer.reserve.all_reserves + tracked.offer.action_reserve
         read_at = now - min(work.now - tracked.read_at, now)

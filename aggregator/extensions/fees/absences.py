@@ -50,7 +50,8 @@ class Evidence:
 
     def add_work(self, seen: int, unseen: int) -> None:
         """Add to the totals. The amounts are negative after a recount has lowered a charge."""
-        self.all_seen, self.all_unseen = max(self.all_seen + seen, 0), max(self.all_unseen + unseen, 0)
+        self.all_seen = max(self.all_seen + seen, 0)
+        self.all_unseen = max(self.all_unseen + unseen, 0)
 
     def merge(self, other: "Evidence") -> None:
         """Add the amounts of `other`."""
@@ -140,7 +141,8 @@ class PayoutTally:
         """Return this node's estimates if another aggregator's `absences` overstate one, and otherwise None."""
         if not self.fees:
             return None
-        own, is_overstated = {}, False
+        own = {}
+        is_overstated = False
         for absence in absences:
             index = absence.operator_index
             missed = self.phases.probably_missed(index, self.ticks)

@@ -99,7 +99,8 @@ class Attendance:
             fields = event.fields
             match event.name:
                 case "ResultPaid":
-                    key, fees = _key_of(event), fields["fees"]
+                    key = _key_of(event)
+                    fees = fields["fees"]
                     tally = self._record_of(vault, fields["pool"], GROWING).tally
                     if absent[key] is not None:
                         self._latest_phase_fee = fees
@@ -123,7 +124,8 @@ class Attendance:
                 case "PoolPaid":
                     self._record_of(vault, fields["pool"], fields["sinceDay"]).paid_at = now
         if events:
-            self.records.counted_to[vault], self.records.has_changed = events[-1].block, True
+            self.records.counted_to[vault] = events[-1].block
+            self.records.has_changed = True
 
     def _record_of(self, vault: Address, pool: bytes, since_day: int) -> PoolRecord:
         key = vault, pool, since_day
@@ -158,7 +160,8 @@ class Attendance:
             elif event.name == "PhaseSigned":
                 signers[_key_of(event)] = set(event.fields["signers"])
             elif event.name == "ResultPaid":
-                key, table = _key_of(event), tables.get(event.fields["pool"])
+                key = _key_of(event)
+                table = tables.get(event.fields["pool"])
                 if key in signers and table is not None:
                     non_signers[key] = await self._find_ecdsa_non_signers(table, signers[key])
                 non_signers.setdefault(key, ())

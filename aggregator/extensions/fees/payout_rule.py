@@ -73,7 +73,8 @@ def is_worth_finishing(pool: Pool, cost_wei: int, shared_wei: int) -> bool:
     is at most a third of what the operators and the AVS keep. It also has a fixed cap, because gas may have spiked
     since, and because a third party that sends the first page sets nothing aside for the gas of the others.
     """
-    income_wei, kept_wei = pool.aggregators + shared_wei, pool.operators + pool.protocol
+    income_wei = pool.aggregators + shared_wei
+    kept_wei = pool.operators + pool.protocol
     max_loss_wei = min(kept_wei // LOSS_DIVISOR, MAX_FINISHING_LOSS_WEI)
     return is_bearable(cost_wei, income_wei) or cost_wei - income_wei <= max_loss_wei
 

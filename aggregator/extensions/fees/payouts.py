@@ -71,8 +71,10 @@ class PayoutWork(VaultWork[UnpaidPool]):
 
     async def process_item(self, item: UnpaidPool) -> None:
         """Send the pool's next page or its seal, if that is due, worth its gas, and this node's turn."""
-        earnings, now = await item.vault.pools.earnings(item.table), self.chain_time
-        pool, is_growing = earnings.set_aside or earnings.open, earnings.set_aside is None
+        earnings = await item.vault.pools.earnings(item.table)
+        now = self.chain_time
+        pool = earnings.set_aside or earnings.open
+        is_growing = earnings.set_aside is None
         if is_growing and not pool.total:
             item.owed_since = item.awaited_hold = None
             if await self.is_final(item):
@@ -93,7 +95,9 @@ class PayoutWork(VaultWork[UnpaidPool]):
             self.wait_until(item, item.awaited_hold if is_growing else pool.held_until)
 
     async def _advance(self, item: UnpaidPool, earnings: Earnings, pool: Pool, needs_seal: bool) -> None:
-        vault, table, first = item.vault, item.table, earnings.next_operator
+        vault = item.vault
+        table = item.table
+        first = earnings.next_operator
         price = await self.read_gas_price()
         if (
             not first
@@ -111,7 +115,8 @@ class PayoutWork(VaultWork[UnpaidPool]):
             return
         call: PayOut | SealPool
         if needs_seal:
-            missed, call = {}, SealPool.of(vault.pools.build_seal_call(table))
+            missed = {}
+            call = SealPool.of(vault.pools.build_seal_call(table))
             gas = usual_payout_gas(size) + SEAL_GAS
         else:
             is_ecdsa = table.curve == CurveType.ECDSA
@@ -212,7 +217,9 @@ class CorrectionWork(VaultWork[OpenReport]):
             await self._forfeit(item, absences)
 
     async def _correct(self, item: OpenReport, absences: Sequence[Absence]) -> None:
-        vault, report, records = item.vault, item.report, self.watch.attendance.records
+        vault = item.vault
+        report = item.report
+        records = self.watch.attendance.records
         if records.counted_to.get(vault.address, 0) < item.block:
             self.watch.request_search()
             item.progress.next_try = self.now + LATE_PHASE_S

@@ -19,7 +19,8 @@ from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
 
 HEADER = b"hourglass fee records 1"
 """The first line of the file. A node ignores a file of another version."""
-MAX_TALLIES, MAX_STREAMS = 1_024, 4_096
+MAX_TALLIES = 1_024
+MAX_STREAMS = 4_096
 SAVE_INTERVAL_S = 30.0
 GROWING = 0
 """The `since_day` of a tally whose earnings are not set aside yet."""
@@ -96,7 +97,8 @@ class FeeRecords:
         except (OSError, ValueError):
             log.warning("ignored unreadable records of attendance", file=self.name)
             return
-        self.origin, self.counted_to = contents.origin, dict(contents.counted_to)
+        self.origin = contents.origin
+        self.counted_to = dict(contents.counted_to)
         self.pools.update(contents.pools)
         self.streams.update((stream_id_of(record), record) for record in contents.streams[:MAX_STREAMS])
 

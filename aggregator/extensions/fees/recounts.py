@@ -152,7 +152,8 @@ class RecountWork(VaultWork[CountedStream]):
         item.free_since = None
         self.recorder.set_free(item.record, False)
         if charge is None:
-            item.ended_at, item.is_checked = None, False
+            item.ended_at = None
+            item.is_checked = False
             self.wait_until(item, now + (LAGGING_POLL_S if has_just_ended else RUNNING_POLL_S))
             return
         if item.ended_at is None:
@@ -290,7 +291,8 @@ class LockRefundWork(VaultWork[HeldLock]):
 
     async def process_item(self, item: HeldLock) -> None:
         """Send the refund if it is due and this node's turn has come."""
-        client, now = item.vault.recounts, self.chain_time
+        client = item.vault.recounts
+        now = self.chain_time
         due_at = await client.refund_due_at(item.execution)
         if due_at is None:
             item.owed_since = None

@@ -83,7 +83,8 @@ class StreamRecord:
         """Count a tick's absentees, unless the tick is counted already. A restarted node certifies some ticks again."""
         if tick > self.last_seen:
             shifted = self.recently_seen << min(tick - self.last_seen, RECENT_TICKS)
-            self.last_seen, self.recently_seen = tick, shifted & ((1 << RECENT_TICKS) - 1)
+            self.last_seen = tick
+            self.recently_seen = shifted & ((1 << RECENT_TICKS) - 1)
         age = self.last_seen - tick
         if age >= RECENT_TICKS or self.recently_seen >> age & 1:
             return
@@ -105,7 +106,8 @@ class StreamRecord:
 
         Operators sign such a result only for one of the final ticks. The count shows whether this node has that tick.
         """
-        last_tick, latest = self.schedule.tick_count, self.latest
+        last_tick = self.schedule.tick_count
+        latest = self.latest
         earliest = max(1, last_tick - MAX_BLIND_TICKS)
         if latest is None:
             return earliest
@@ -135,7 +137,8 @@ class StreamRecord:
             if 2 * proof.count <= last_count:
                 last_count = 0
             total += min(max(proof.count - last_count, 0), proof.tick - last_tick)
-            last_tick, last_count = proof.tick, max(proof.count, last_count)
+            last_tick = proof.tick
+            last_count = max(proof.count, last_count)
         return total
 
     def change(self, charge: Charge, now: int, watching_since: int) -> int:

@@ -55,20 +55,16 @@ class TickRecorder:
         live = self._live.get(terms.slot)
         if live is not None and live.terms.started_at == terms.started_at:
             return live
-        slot, schedule = (
-            terms.slot,
-            tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline),
-        )
+        slot = terms.slot
+        schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
         stream = StreamId(slot.execution_id, slot.phase_index, slot.attempt)
         record = self.records.streams.get(stream)
         if record is None and len(self.records.streams) >= MAX_STREAMS:
             return None
         # After a reorg, the same attempt can have another start.
         if record is None or record.started_at != terms.started_at:
-            pool, times = (
-                PoolTable.of(terms.table).key,
-                (schedule.started_at, schedule.interval_s, schedule.deadline),
-            )
+            pool = PoolTable.of(terms.table).key
+            times = (schedule.started_at, schedule.interval_s, schedule.deadline)
             record = self.records.streams[stream] = StreamRecord(
                 stream.execution, stream.phase, stream.attempt, pool, *times
             )
@@ -86,7 +82,8 @@ class TickRecorder:
         """Keep a certified tick, and record its signers once the late ones have arrived."""
         if (live := self.open(terms)) is None or live.is_free:
             return
-        slot, count = decision.slot, StreamValue.decode(decision.result).count
+        slot = decision.slot
+        count = StreamValue.decode(decision.result).count
         signed = slot.tick, slot.round, decision.result, decision.certificate.encode()
         live.record.add_proof(Proof(slot.tick, count, signed), self.watching_since)
         self.records.has_changed = True

@@ -144,7 +144,8 @@ class VaultWatch(VaultWork[VaultItem]):
                 self.request_search()
 
     def _apply_rewind(self) -> None:
-        first, self._rewound_to = self._rewound_to, None
+        first = self._rewound_to
+        self._rewound_to = None
         if first is None or self.searched_to is None:
             return
         self.searched_to = min(self.searched_to, first)
@@ -166,10 +167,8 @@ class VaultWatch(VaultWork[VaultItem]):
                 self._earlier_vaults.add(address)
                 continue
             if not self.vaults:
-                origin, records = (
-                    await self.chain.block(await self.chain.start_block()),
-                    self.attendance.records,
-                )
+                origin = await self.chain.block(await self.chain.start_block())
+                records = self.attendance.records
                 records.set_origin((records.origin or bytes(WORD_BYTES)) if origin is None else origin.hash)
             # A reorg can move the vault's first events to earlier blocks.
             self.vaults[address] = Vault(reader, _reread_from(block, last), await reader.terms())
@@ -212,12 +211,14 @@ class VaultWatch(VaultWork[VaultItem]):
 
     async def _read_new_events(self, vault: Vault, last: Block, countable: BlockNumber) -> None:
         assert vault.searched_to is not None
-        records, new_from = self.attendance.records, _reread_from(vault.searched_to, last.number)
+        records = self.attendance.records
+        new_from = _reread_from(vault.searched_to, last.number)
         count_from = min(records.counted_to.get(vault.address, vault.first_block - 1), last.number) + 1
         if last.number - count_from > MAX_RANGE:
             since = last.timestamp - MAX_COUNTED_HISTORY_S
             count_from = await first_block_since(self.chain, last, since, count_from)
-        first, announced = BlockNumber(min(new_from, count_from)), list[VaultEvent]()
+        first = BlockNumber(min(new_from, count_from))
+        announced = list[VaultEvent]()
         async for events in vault.reader.all_events({*ANNOUNCED_EVENTS, *COUNTED_EVENTS}, first, last.number):
             for event in events:
                 if event.name in ANNOUNCED_EVENTS and event.block >= new_from:

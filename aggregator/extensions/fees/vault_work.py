@@ -50,7 +50,8 @@ class VaultWork(Work[Item]):
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Note the chain's time, and wake the scheduler if a visit has become due."""
-        before, self.chain_time = self.chain_time, head.now
+        before = self.chain_time
+        self.chain_time = head.now
         if not before or any(before < item.visit_at <= head.now for item in self.pending_items()):
             self.wakeup.set()
 
@@ -61,7 +62,8 @@ class VaultWork(Work[Item]):
 
     def on_scheduled(self, item: Item) -> None:
         """Keep the item due until the visit sets another time, so that a failure is retried."""
-        item.is_woken, item.visit_at = False, 0
+        item.is_woken = False
+        item.visit_at = 0
 
     def schedule_retry(self, item: Item, error: ChainError) -> None:
         """Schedule a retry. Each revert that cost gas makes the wait four times as long."""
@@ -72,12 +74,14 @@ class VaultWork(Work[Item]):
 
     def wake(self, item: Item) -> None:
         """Visit the item as soon as possible."""
-        item.is_woken, item.done_by = True, None
+        item.is_woken = True
+        item.done_by = None
         self.wakeup.set()
 
     def wait_until(self, item: Item, chain_time: int) -> None:
         """End a visit that found nothing to send."""
-        item.visit_at, item.turn = chain_time, None
+        item.visit_at = chain_time
+        item.turn = None
         item.progress.reset(self.now)
 
     def wait_for_multiple(self, item: Item, interval_s: int) -> None:

@@ -123,7 +123,8 @@ async def _find_executed(data: ConsoleData, query: str) -> dict[ServiceKey, list
     for execution in reversed(data.history.executions.values()):
         if len(own := latest.setdefault(execution.workflow_id, [])) < RECENT_RUNS:
             own.append(execution)
-    names, lowered = data.history.names, query.lower()
+    names = data.history.names
+    lowered = query.lower()
     runs = sorted(
         chain.from_iterable(latest.values()), key=lambda run: run.status is not ExecutionStatus.RUNNING
     )
@@ -170,7 +171,8 @@ class _EventSchedules:
 
     async def list_all(self) -> Sequence[ScheduleOverview]:
         if self.schedules is not None and (now := asyncio.get_running_loop().time()) >= self._expires_at:
-            self._listed, self._expires_at = await self.schedules.list_event_overviews(), now + REFRESH_S
+            self._listed = await self.schedules.list_event_overviews()
+            self._expires_at = now + REFRESH_S
         return self._listed
 
 
@@ -183,7 +185,8 @@ async def open_paced_sources(
     read_progress: ReadProgress,
 ) -> ServiceSources:
     """Open clients of their own, which share no cache or endpoint health with the node's jobs. Raises ChainError."""
-    chain, config = _pace(chain, budget), node.chain
+    chain = _pace(chain, budget)
+    config = node.chain
     remotes = [
         EvmRemoteDeliveries(_pace(remote.chain, budget), remote.address)
         for remote in destinations
@@ -191,7 +194,8 @@ async def open_paced_sources(
     ]
     deliveries = await open_deliveries(chain, config, only_paid=node.only_paid_deliveries)
     schedules = await open_schedules(chain, config)
-    guard, reports = await find_guard(chain, config), await open_reports(chain, config)
+    guard = await find_guard(chain, config)
+    reports = await open_reports(chain, config)
     return ServiceSources(
         chain=chain,
         list_schedules=list_schedules,
@@ -263,7 +267,8 @@ class ServiceReadings:
             key = self._current = next(iter(self._queue))
             revision = self._queue.pop(key)
             health, activity = await self._read_or_explain(key)
-            now, self._current = asyncio.get_running_loop().time(), None
+            now = asyncio.get_running_loop().time()
+            self._current = None
             self._readings.put_most_recent(key, Reading(health, activity, revision, now))
             self.on_read()
 

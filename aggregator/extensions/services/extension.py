@@ -38,7 +38,8 @@ class ServicesExtension(Extension):
         served_schedules: Callable[[], Sequence[ScheduleOverview]],
         core: NodeCore,
     ) -> None:
-        self._open_sources, self._served_schedules = open_sources, served_schedules
+        self._open_sources = open_sources
+        self._served_schedules = served_schedules
         self._readings = ServiceReadings(self._read_service, core.edges.changes.notify, core.stopping)
         self._reader: ServiceReader | None = None
         self._data: ConsoleData | None = None

@@ -14,7 +14,8 @@ from hourglass.operations.payer import Payer
 from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, CurveType, OperatorSetId
 
-TABLE, ECDSA_TABLE = "OperatorTable", "EcdsaOperatorTable"
+TABLE = "OperatorTable"
+ECDSA_TABLE = "EcdsaOperatorTable"
 NO_STALENESS_LIMIT = 0
 Key = TypeVar("Key")
 
@@ -54,7 +55,8 @@ async def publish_bn254_set(
     payer: Payer, tables: LocalTables, key: OperatorSetId, members: Sequence[TableMember[SecretKey]]
 ) -> None:
     """Publish a set that signs with BLS keys. Raises ConfigError or ChainError."""
-    set_key, backend = (str(key.avs), key.number), default_backend()
+    set_key = (str(key.avs), key.number)
+    backend = default_backend()
     call = partial(call_contract, payer, TABLE, tables.bn254)
     await call("configureOperatorSet", set_key, NO_STALENESS_LIMIT)
     for member in members:
@@ -112,7 +114,8 @@ async def deploy_local_mailbox(
 
 async def configure_tasks(payer: Payer, mailbox: Address, key: OperatorSetId, terms: TaskTerms) -> None:
     """Set an operator set's task configuration, with a new hook that charges no fee. Raises as `deploy_anew` does."""
-    hook, set_key = await deploy_anew(payer, HOOK, NO_FEE), (str(key.avs), key.number)
+    hook = await deploy_anew(payer, HOOK, NO_FEE)
+    set_key = (str(key.avs), key.number)
     await call_contract(
         payer, MAILBOX, mailbox, "setExecutorOperatorSetTaskConfig", set_key, terms.as_tuple(hook)
     )

@@ -12,7 +12,8 @@ async def deploy_anew(payer: Payer, contract: str, *arguments: object) -> Addres
     """Deploy a new contract, and return its address. Raises ConfigError or ChainError."""
     payer.progress.note(f"On chain {payer.chain.chain_id}: deploying {contract}")
     # Use a random salt, so that an earlier deployment of the same code, with its old state, is not reused.
-    code, salt = load_contract(contract).encode_creation_code(*arguments), secrets.token_bytes(WORD_BYTES)
+    code = load_contract(contract).encode_creation_code(*arguments)
+    salt = secrets.token_bytes(WORD_BYTES)
     address, _ = await payer.deploy(contract, code, salt)
     payer.progress.note(f"{contract} at {address}")
     return address

@@ -71,7 +71,8 @@ async def read_allocations(
     chain: EvmChain, manager: Address, operator: Address, key: OperatorSetId
 ) -> dict[Address, Allocation]:
     """Return the allocations of the set's strategies, and of those that the set has dropped. Raises ChainError."""
-    abi, allocations = load_contract(MANAGER), {}
+    abi = load_contract(MANAGER)
+    allocations = {}
     (listed,) = await chain.view(abi, manager, "getStrategiesInOperatorSet", key)
     (allocated,) = await chain.view(abi, manager, "getAllocatedStrategies", operator, key)
     for strategy in dict.fromkeys((*listed, *allocated)):
@@ -245,7 +246,9 @@ class Joining:
 
     async def check_choices(self) -> None:
         """Raise ConfigError for a choice that would have no effect. May also raise ChainError."""
-        core, operator, choices = self.core, self.operator, self.choices
+        core = self.core
+        operator = self.operator
+        choices = self.choices
         if choices.strategies and choices.share is None:
             raise invalid_config_error(
                 f"--strategy {min(choices.strategies)} needs --allocate with the share that you choose."
@@ -336,7 +339,10 @@ class Joining:
 
     async def _prepare_account(self) -> AsyncIterator[OperatorCall | Wait]:
         """Register the operator, which delegates its own deposits to it, and hand it to its admin."""
-        core, operator, choices, controller = self.core, self.operator, self.choices, "permission_controller"
+        core = self.core
+        operator = self.operator
+        choices = self.choices
+        controller = "permission_controller"
         if not await core.read("isOperator", operator, of="delegation_manager"):
             if self.sender != operator:
                 advice = f"Run this command with `--admin {self.sender}` instead of --safe first."
@@ -369,7 +375,9 @@ class Joining:
     async def _join_set(
         self, entry: OperatorSetConfig, promised: Counter[Address]
     ) -> AsyncIterator[OperatorCall | Wait]:
-        core, operator, name = self.core, self.operator, f"operator set {entry.id}"
+        core = self.core
+        operator = self.operator
+        name = f"operator set {entry.id}"
         key = OperatorSetId(core.avs, entry.id)
         is_member = await core.read("isMemberOfOperatorSet", operator, key)
         if not is_member and await core.read("isOperatorSlashable", operator, key):
@@ -387,7 +395,8 @@ class Joining:
         if not is_member and not await self._is_admitted():
             yield Wait("admission", f"Ask the AVS to admit {operator} to {name}.")
             return
-        listed, held = await core.read("getStrategiesInOperatorSet", key), await self._allocations(entry.id)
+        listed = await core.read("getStrategiesInOperatorSet", key)
+        held = await self._allocations(entry.id)
         steps = [step async for step in self._allocate(entry, listed, held, promised)]
         for allocating in steps:
             yield allocating
@@ -425,7 +434,9 @@ class Joining:
     async def _register_key(
         self, entry: OperatorSetConfig, key_data: bytes, is_member: bool
     ) -> AsyncIterator[OperatorCall]:
-        core, operator, name = self.core, self.operator, f"operator set {entry.id}"
+        core = self.core
+        operator = self.operator
+        name = f"operator set {entry.id}"
         key = OperatorSetId(core.avs, entry.id)
         registered = await core.read("getKeyHash", key, operator, of="key_registrar")
         own = keccak(key_data[:G1_BYTES])
@@ -449,7 +460,8 @@ class Joining:
 
     async def _is_admitted(self) -> bool:
         """Return False if the registrar would refuse the operator. Another kind of registrar decides on-chain."""
-        chain, registrar = self.core.chain, await self.core.read("getAVSRegistrar", self.core.avs)
+        chain = self.core.chain
+        registrar = await self.core.read("getAVSRegistrar", self.core.avs)
         read = partial(chain.view_or_none, load_contract("WorkflowAVSRegistrar"), registrar)
         return await read("isOpen") is not False or await read("isAdmitted", self.operator) is not False
 
@@ -466,7 +478,9 @@ class Joining:
         promised: Counter[Address],
     ) -> AsyncIterator[OperatorCall | Wait]:
         """Yield nothing if stake is allocated as chosen, and in effect. `promised` sums the increases of all sets."""
-        core, operator, name = self.core, self.operator, f"operator set {entry.id}"
+        core = self.core
+        operator = self.operator
+        name = f"operator set {entry.id}"
         shares = await core.read("getOperatorShares", operator, listed, of="delegation_manager")
         staked = {strategy: amount for strategy, amount in zip(listed, shares, strict=True) if amount}
         is_delay_set, delay = await core.view("allocation_manager", "getAllocationDelay", operator)
@@ -480,7 +494,8 @@ class Joining:
             return
         is_allocated = False
         for strategy in listed:
-            allocation, share = held[strategy], self._chosen_share(entry, strategy)
+            allocation = held[strategy]
+            share = self._chosen_share(entry, strategy)
             wanted = allocation.target
             if share is not None and (strategy in staked or allocation.target):
                 wanted = int(allocation.maximum * share)
@@ -530,7 +545,8 @@ class Joining:
     def _change_allocation(
         self, number: int, strategy: Address, allocation: Allocation, wanted: int, stake: int
     ) -> OperatorCall:
-        subject, share = f"strategy {strategy} to operator set {number}", allocation.format(wanted)
+        subject = f"strategy {strategy} to operator set {number}"
+        share = allocation.format(wanted)
         if wanted > allocation.current:
             description = (
                 f"allocate {share} of {subject}: {format_shares(stake * wanted // allocation.maximum)} now, and that "

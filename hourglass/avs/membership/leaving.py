@@ -152,7 +152,8 @@ class Leaving:
         return departure
 
     async def _read_stake(self, departure: Departure) -> None:
-        head, last_blocks = await self.keys.chain.head(), []
+        head = await self.keys.chain.head()
+        last_blocks = []
         block_s = await measure_block_time_s(self.keys.chain, head)
 
         def estimate(block: int) -> str:
@@ -218,7 +219,9 @@ class Leaving:
         departure.handover_latest_at = max(duty.expires_at for duty in duties)
 
     async def _collect_pay(self, departure: Departure, payer: Payer | None, gas_price_wei: int) -> None:
-        chain, operator, claims = self.source, self.operator, []
+        chain = self.source
+        operator = self.operator
+        claims = []
         if is_simulated_on(chain.chain_id):
             # A Safe's batch is one transaction. Others can make a claim or a withdrawal revert, which would undo the
             # departure, so the pay never shares its batch.

@@ -49,7 +49,8 @@ async def find_open_attempts(
 
     Attempts with a `skipped` or a disabled table are left out.
     """
-    now, phases = (await chain.head()).timestamp, set()
+    now = (await chain.head()).timestamp
+    phases = set()
     for name in START_EVENTS:
         async for logged in events_since(chain, ChainTime(max(0, now - MAX_TIMEOUT_S)), name, (), progress):
             event = logged.event

@@ -91,7 +91,8 @@ def _refusal(change: Change, data: bytes) -> ConfigError:
 
 async def list_permanent_choices(deployment: AvsDeployment, site: AvsSite) -> dict[str, str]:
     """Return the values that a chain's missing changes fix for good, by setting. Raises ChainError."""
-    config, choices = deployment.config, {}
+    config = deployment.config
+    choices = {}
 
     async def is_new(role: str) -> bool:
         return role in site.creations and not await site.chain.has_code(site.addresses[role])

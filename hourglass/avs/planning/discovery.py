@@ -61,10 +61,12 @@ async def open_deployment(
     config: AvsConfig, record: Record, cache: LogCache | None = None
 ) -> AsyncIterator[AvsDeployment]:
     """Connect to every chain in the file, and find the AVS's contracts. Raises ChainError or ConfigError."""
-    machine, chains = load_contract(MACHINE), {}
+    machine = load_contract(MACHINE)
+    chains = {}
     async with AsyncExitStack() as stack:
         for entry in config.all_chains:
-            rpc, chain_id = await open_endpoints(entry, stack, monotonic=True), ChainId(entry.chain_id)
+            rpc = await open_endpoints(entry, stack, monotonic=True)
+            chain_id = ChainId(entry.chain_id)
             await ContractCalls(rpc, chain_id, ZERO_ADDRESS, machine).check_chain_id()
             chains[entry.chain_id] = EvmChain(rpc, chain_id, ZERO_ADDRESS, machine)
         yield await find_deployment(config, record, chains, cache=cache)
@@ -88,7 +90,8 @@ async def find_deployment(
         owners = [str(site.owner)]
         named = keccak(salt + config.name.encode())
         site.place("timelock", TIMELOCK, 0, owners, owners, str(ZERO_ADDRESS), salt=named)
-    source, stake = sites[config.chain.chain_id], sites[config.core_chain.chain_id]
+    source = sites[config.chain.chain_id]
+    stake = sites[config.core_chain.chain_id]
     avs = await _find_avs(config, record, source) or stake.timelock
     omitted = {chain_id: entry for chain_id, entry in record.chains.items() if chain_id not in sites}
     deployment = AvsDeployment(config, avs, sites, is_recorded=record.avs is not None, omitted=omitted)
@@ -136,7 +139,8 @@ async def _find_avs(config: AvsConfig, record: Record, source: AvsSite) -> Addre
 
 
 async def _place_on_source(deployment: AvsDeployment) -> None:
-    config, site = deployment.config, deployment.source
+    config = deployment.config
+    site = deployment.source
     _place_verifiers(deployment)
     if "state_machine" not in site.addresses:
         await _place_state_machine(site, deployment.avs)
@@ -212,7 +216,8 @@ async def _place_state_machine(site: AvsSite, avs: Address) -> None:
 
 
 async def _place_registrar(deployment: AvsDeployment) -> None:
-    site, avs = deployment.stake, deployment.avs
+    site = deployment.stake
+    avs = deployment.avs
     manager = site.eigenlayer("allocation_manager")
     current = await site.read(MANAGER, manager, "getAVSRegistrar", avs, default=avs)
     # EigenLayer returns the AVS itself if no registrar is set.
@@ -223,7 +228,8 @@ async def _place_registrar(deployment: AvsDeployment) -> None:
 
 
 async def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) -> None:
-    site, operator_set = deployment.sites[entry.chain_id], deployment.config.operator_set(entry.operator_set)
+    site = deployment.sites[entry.chain_id]
+    operator_set = deployment.config.operator_set(entry.operator_set)
     await _copy_verifiers(deployment, site)
     guard = site.place("guard", "Guard", str(site.timelock), str(site.guardian))
     site.place(
@@ -253,7 +259,8 @@ def _place_gas_deposits(site: AvsSite) -> None:
 
 async def place_fee_vault(site: AvsSite, fees: FeesConfig) -> None:
     """Add the vault and its parts to the site. Raises ChainError, or ConfigError if the file contradicts itself."""
-    machine, keys = str(site.addresses["state_machine"]), str(site.eigenlayer("key_registrar"))
+    machine = str(site.addresses["state_machine"])
+    keys = str(site.eigenlayer("key_registrar"))
     vault = await _find_vault(site, fees)
     site.addresses.pop("fee_vault", None)
     if vault is not None:
@@ -276,7 +283,8 @@ def current_vault_address(site: AvsSite) -> Address:
 
 
 def _place_at_cost_vault(site: AvsSite) -> str:
-    machine, keys = str(site.addresses["state_machine"]), str(site.eigenlayer("key_registrar"))
+    machine = str(site.addresses["state_machine"])
+    keys = str(site.eigenlayer("key_registrar"))
     starts = site.place("vault_starts", "VaultStarts", machine)
     recounts = site.place("vault_recounts", "VaultRecounts", machine)
     payouts = site.place("vault_payouts", "VaultPayouts", machine, keys)
@@ -380,7 +388,8 @@ async def _adopt_slasher(deployment: AvsDeployment, slashing: SlashingConfig) ->
 
 
 async def _place_judge(deployment: AvsDeployment) -> None:
-    site, machine = deployment.source, deployment.source.addresses["state_machine"]
+    site = deployment.source
+    machine = deployment.source.addresses["state_machine"]
     for salt in SALTS:
         _place_again(
             site, "judge", JUDGE, salt, machine, site.eigenlayer("key_registrar"), site.addresses["slasher"]

@@ -43,7 +43,8 @@ async def check_applicable(deployment: AvsDeployment) -> None:
 
 
 def _needed_from_eigenlayer(deployment: AvsDeployment, site: AvsSite) -> dict[str, str | None]:
-    config, addresses = deployment.config, site.config.eigenlayer_addresses
+    config = deployment.config
+    addresses = site.config.eigenlayer_addresses
     if config.has_own_tables:
         return {name: getattr(addresses, name) for name in CORE_NAMES if site is deployment.stake}
     names = ["bn254_verifier", "ecdsa_verifier"]
@@ -201,7 +202,8 @@ async def _check_links(deployment: AvsDeployment) -> None:
 
 
 async def _check_table_transport(deployment: AvsDeployment) -> None:
-    site, registry = deployment.stake, deployment.stake.eigenlayer("cross_chain_registry")
+    site = deployment.stake
+    registry = deployment.stake.eigenlayer("cross_chain_registry")
     supported = await site.read(TABLE_REGISTRY, registry, "getSupportedChains")
     for chain in (deployment.source, *deployment.destinations):
         if chain.chain_id not in supported:

@@ -29,7 +29,9 @@ async def probe_calculator(
     deployment: AvsDeployment, entry: OperatorSetConfig, calculator: Address
 ) -> Flaw | None:
     """Return the reason for which nodes could not use the calculator's tables, if any. Raises ChainError."""
-    site, key, abi = deployment.stake, (deployment.avs, entry.id), load_contract(TABLE_REGISTRY)
+    site = deployment.stake
+    key = (deployment.avs, entry.id)
+    abi = load_contract(TABLE_REGISTRY)
     name = f"The table calculator {calculator} of operator set {entry.id}"
     if OBSOLETE_CALCULATORS.get(str(calculator)) == "bn254":
         return Flaw(f"{name} is obsolete: it does not salt Merkle leaves, so no operator can sign.")

@@ -46,7 +46,9 @@ class Accusation:
 
         Raises ConfigError unless the payer is an arbiter, RefusedError if the evidence is too old, or ChainError.
         """
-        slashed, signed, exposure = self.slashed, self.signed, self.slashed.exposure
+        slashed = self.slashed
+        signed = self.signed
+        exposure = self.slashed.exposure
         if exposure.powers:
             slashed.require_role(payer.address, "arbiter", exposure.powers.arbiters)
         known, now = await slashed.read()
@@ -80,8 +82,10 @@ async def veto_slashes(
     Raises ConfigError if the payer may veto none of them. Raises ChainError.
     """
     # The current and the pending slasher may have different vetoers, and an ID may be used in both.
-    account, exposures = payer.address, {exposure.slasher.address: exposure for exposure in slashed.exposures}
-    chosen, vetoers = [], set[Address]()
+    account = payer.address
+    exposures = {exposure.slasher.address: exposure for exposure in slashed.exposures}
+    chosen = []
+    vetoers = set[Address]()
     for slash in wanted:
         powers = exposures[slash.slasher].powers
         vetoers.update(powers.vetoers if powers else [account])
@@ -106,7 +110,8 @@ async def veto_slashes(
 
 async def execute_due_slashes(payer: Payer, slashed: SlashedSet) -> list[FailedStep]:
     """Execute the due slashes, and make the due payouts. Return the steps that failed. Raises ChainError."""
-    slasher, rejections = slashed.exposure.slasher, []
+    slasher = slashed.exposure.slasher
+    rejections = []
 
     async def send(call: CallContract, label: str) -> None:
         try:

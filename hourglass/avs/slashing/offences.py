@@ -189,7 +189,8 @@ def describe_liability() -> str:
 
 def _list_later_phases(definition: WorkflowDefinition, index: PhaseIndex) -> list[PhaseDefinition]:
     """Return the phases that can start because this one has ended. A skipped phase starts its dependents too."""
-    phases, reached = definition.phases, [index]
+    phases = definition.phases
+    reached = [index]
     for earlier in reached:
         for number, phase in enumerate(phases):
             if earlier in phase.dependencies and number not in reached:

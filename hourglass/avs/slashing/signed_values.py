@@ -121,7 +121,9 @@ class SignedValue:
 
         Anyone can wrap a few signatures from the bus in a certificate, and a data source may have misled those few.
         """
-        claim, table, threshold = self.claim, self.table, self.claim.threshold
+        claim = self.claim
+        table = self.table
+        threshold = self.claim.threshold
         weights = [table.operator(signer).weights for signer in self.signers]
         signed = [StakeWeight(sum(column)) for column in zip(*weights, strict=True)]
         if not quorum_reached(signed, table.total_weights, threshold):
@@ -136,11 +138,13 @@ class SignedValue:
 
         The checks are among those that an agent makes before it signs an alarm, so no honest agent fails them.
         """
-        claim, table = self.claim, self.table
+        claim = self.claim
+        table = self.table
         if rule_of(claim.kind).liable is not Liable.TICK_SIGNERS:
             return self
         assert claim.attempt is not None, "only a result contains a tick"
-        tick, scope = decode_alarm_tick(claim.value), TickScope(*claim.attempt, table, claim.threshold)
+        tick = decode_alarm_tick(claim.value)
+        scope = TickScope(*claim.attempt, table, claim.threshold)
         if not (
             tick.tick
             and has_quorum(tick, scope)
@@ -250,7 +254,8 @@ class CertificateSearch:
 
     async def _read_streams(self) -> tuple[set[FeedSource], list[RegisteredWorkflow]]:
         """Return the streams that a tick may belong to, and the versions of their workflow."""
-        chain, stream = self.chain, self.stream
+        chain = self.chain
+        stream = self.stream
         if self.feed is not None:
             return {self.feed.source}, await read_versions(chain, self.feed.source)
         if stream is None:
@@ -297,7 +302,8 @@ class CertificateSearch:
     async def _tick_claims(
         self, tick: SubmittedTick, versions: list[RegisteredWorkflow]
     ) -> AsyncIterator[Signable]:
-        source, signed = tick.source, tick.proof.signed
+        source = tick.source
+        signed = tick.proof.signed
         named = await self.chain.workflow(source.workflow_id(tick.proof.version))
         terms = choose_terms(
             tick, [*versions, named] if named else versions, self.feed.threshold if self.feed else None
@@ -329,7 +335,8 @@ class CertificateSearch:
         execution, *_, index, _, _, result = certified
         key, threshold = await self.accepted_quorum(destination)
         claim = Signable(Kind.REPORT, execution, index, result, key, threshold, MessageHash(b""))
-        view, base_id = await self._find_reported_phase(certified), digests.report_id(key, report)
+        view = await self._find_reported_phase(certified)
+        base_id = digests.report_id(key, report)
         # Contracts that decode the certificate follow its offset, and the others ignore it.
         for reading in (certificate, FIELDS_OFFSET + certificate[WORD_BYTES:]):
             timestamp = PhaseCertificate(index, Round(0), b"", reading).claimed_result.reference_timestamp
@@ -366,7 +373,8 @@ class CertificateSearch:
         execution, number, workflow, creator, name, version, initiator, started_at, *of_phase = certified
         index, phase_started_at, payload, result = of_phase
         origin = self.chain.chain_id, self.chain.state_machine
-        view, whole = await self.chain.phase(execution, index), await self.chain.execution(execution)
+        view = await self.chain.phase(execution, index)
+        whole = await self.chain.execution(execution)
         is_true = (
             view is not None
             and whole is not None
@@ -398,7 +406,8 @@ def _has_proof(data: bytes) -> bool:
 
 def _find_submissions(data: bytes) -> Iterator[tuple[str, tuple[Any, ...]]]:
     for signature in SUBMISSIONS:
-        declared, selector = declare_functions(signature), keccak(signature.encode())[:SELECTOR_BYTES]
+        declared = declare_functions(signature)
+        selector = keccak(signature.encode())[:SELECTOR_BYTES]
         start = -1
         while (start := data.find(selector, start + 1)) >= 0:
             with suppress(ValueError):

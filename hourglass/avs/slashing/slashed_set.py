@@ -59,7 +59,8 @@ class Payout:
 
 async def read_payouts(chain: EvmChain, manager: Address, key: OperatorSetId) -> list[Payout]:
     """Return an operator set's pending payouts, oldest first. Raises ChainError."""
-    abi, payouts = load_contract(CORE), []
+    abi = load_contract(CORE)
+    payouts = []
     (delegation,) = await chain.view(abi, manager, "delegation")
     (strategies,) = await chain.view(abi, delegation, "strategyManager")
     (numbers,) = await chain.view(abi, strategies, "getPendingSlashIds", key)
@@ -93,7 +94,8 @@ async def first_recent_block(scope: SlashingScope) -> int:
 
 async def read_slash_record(scope: SlashingScope, key: OperatorSetId) -> SlashRecord:
     """Search the last 30 days. Raises ChainError."""
-    history, head = scope.history, await scope.history.chain.head()
+    history = scope.history
+    head = await scope.history.chain.head()
     first = await first_recent_block(scope)
     slashed, updated = [
         await history.logs_since(first, scope.manager, (topic,))
@@ -140,7 +142,8 @@ class SlashedSet:
             raise invalid_config_error(
                 "The network file has no `chain.eigenlayer`: use the AVS's network file."
             )
-        settings, chain = config, source
+        settings = config
+        chain = source
         core = await open_core_endpoint(
             config.eigenlayer or EigenLayerConfig(), config.request_timeout_s, stack
         )

@@ -20,8 +20,11 @@ from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, OperatorSetId
 
-SLASHER, JUDGE = "AllocationManagerSlasher", "EquivocationJudge"
-ADMIN_ROLE, ACCUSER_ROLE, VETOER_ROLE = ROLES["admin"], keccak(b"JUDGE_ROLE"), keccak(b"GUARDIAN_ROLE")
+SLASHER = "AllocationManagerSlasher"
+JUDGE = "EquivocationJudge"
+ADMIN_ROLE = ROLES["admin"]
+ACCUSER_ROLE = keccak(b"JUDGE_ROLE")
+VETOER_ROLE = keccak(b"GUARDIAN_ROLE")
 WAD = 10**18
 SALTS = tuple(keccak(SALT + bytes([generation])) for generation in range(256))
 """The salts of an AVS's successive slashers, and of a slasher's judges."""
@@ -146,12 +149,14 @@ class Slasher:
         """
         if (terms := await self.terms(key)) is None:
             return []
-        first, proven = since, set()
+        first = since
+        proven = set()
         if first is None:
             first = logs[0].block if (logs := await self._grants()) else 0
             for judge in powers.judges if (powers := await self.powers()) else ():
                 proven |= {log.topics[1] for log in await self._logs(JUDGE, judge, "Equivocated", first)}
-        proposals, slashes = await self._logs(SLASHER, self.address, "SlashProposed", first), []
+        proposals = await self._logs(SLASHER, self.address, "SlashProposed", first)
+        slashes = []
         if limit is not None and len(proposals) > limit:
             raise ValueError(f"{self.address} has proposed more than {limit} slashes.")
         for log in proposals:
@@ -195,7 +200,8 @@ class Slasher:
         )
 
     async def _is_judge(self, account: Address) -> bool:
-        scope, chain = self.scope, self.scope.history.chain
+        scope = self.scope
+        chain = self.scope.history.chain
         bound = scope.state_machine, scope.key_registrar, self.address
         if scope.state_machine is None or account not in list_addresses(JUDGE, *bound):
             return False
@@ -242,7 +248,8 @@ class Exposure:
 
     async def with_powers(self, key: OperatorSetId) -> "Exposure":
         """Read the slasher's role holders and terms. Raises ChainError."""
-        powers, terms = await self.slasher.powers(), await self.slasher.terms(key)
+        powers = await self.slasher.powers()
+        terms = await self.slasher.terms(key)
         return replace(self, powers=powers, terms=terms, has_known_powers=True)
 
     @property
@@ -265,7 +272,8 @@ class Exposure:
             )
         if accounts := self.unchecked_accounts:
             return f"{start}{_either(accounts)} can slash all of it, without a veto window. Slashed stake is {fate}."
-        powers, terms = self.powers, self.terms
+        powers = self.powers
+        terms = self.terms
         if powers is None or terms is None or not powers.judges + powers.arbiters:
             return f"{start}Nobody can slash it."
         grounds = ["if anyone proves double-signing"] if powers.judges else []
@@ -287,7 +295,8 @@ async def read_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Expos
 
 async def list_exposures(scope: SlashingScope, key: OperatorSetId) -> list[Exposure]:
     """Like `read_exposures`, but ask only EigenLayer, which leaves the powers unknown."""
-    chain, abi = scope.history.chain, load_contract("LocalAllocationManager")
+    chain = scope.history.chain
+    abi = load_contract("LocalAllocationManager")
     recipient = None
     # Older versions of EigenLayer lack these views.
     if await chain.view_or_none(abi, scope.manager, "isRedistributingOperatorSet", key):

@@ -66,7 +66,8 @@ async def with_orphaned_block(
         raise RefusedError(
             Reason.EVIDENCE_VOID, f"Only a tick or an alarm has such a block, not this {claim.kind}."
         )
-    plan, tick_block = decode_continuous_metadata(claim.phase.metadata), await find_tick_block(chain, claim)
+    plan = decode_continuous_metadata(claim.phase.metadata)
+    tick_block = await find_tick_block(chain, claim)
     if isinstance(tick_block, TickBlock) and tick_block.header.hash == cited.hash:
         raise RefusedError(
             Reason.EVIDENCE_VOID, f"Block {cited.number} is canonical: judge the value by its state."

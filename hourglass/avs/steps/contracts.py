@@ -30,7 +30,9 @@ async def deploy_contracts(deployment: AvsDeployment) -> Findings:
 
 async def configure_state_machine(deployment: AvsDeployment) -> Findings:
     """Set the aggregators, the ECDSA verifier and the maximum table age."""
-    config, site, machine = deployment.config, deployment.source, state_machine(deployment)
+    config = deployment.config
+    site = deployment.source
+    machine = state_machine(deployment)
     aggregators = [Address.parse(address) for address in config.aggregators]
     if list(await machine.read("aggregators", default=())) != aggregators:
         yield machine.change(

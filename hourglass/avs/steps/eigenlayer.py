@@ -39,10 +39,12 @@ def _manager(deployment: AvsDeployment) -> Target:
 
 async def publish_metadata(deployment: AvsDeployment) -> Findings:
     """Publish the metadata URI. EigenLayer requires this call, even with an empty URI, before the first set."""
-    config, avs = deployment.config, deployment.avs
+    config = deployment.config
+    avs = deployment.avs
     if not config.operator_sets:
         return
-    manager, uri = _manager(deployment), config.metadata_uri
+    manager = _manager(deployment)
+    uri = config.metadata_uri
     topic = bytes(avs).rjust(WORD_BYTES, b"\0")
     since = manager.site.record.first_block
     published = await manager.site.events(
@@ -56,9 +58,12 @@ async def publish_metadata(deployment: AvsDeployment) -> Findings:
 
 async def create_operator_sets(deployment: AvsDeployment) -> Findings:
     """Create each operator set, and set its strategies and its curve."""
-    avs, site = deployment.avs, deployment.stake
+    avs = deployment.avs
+    site = deployment.stake
     for entry in deployment.config.operator_sets:
-        manager, key, name = _manager(deployment), (avs, entry.id), f"operator set {entry.id}"
+        manager = _manager(deployment)
+        key = (avs, entry.id)
+        name = f"operator set {entry.id}"
         wanted = [Address.parse(strategy) for strategy in entry.strategies]
         exists = await manager.read("isOperatorSet", key)
         current = await manager.read("getStrategiesInOperatorSet", key) if exists else ()
@@ -88,7 +93,8 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
             yield manager.change(
                 f"make the timelock the slasher of {name}", "updateSlasher", key, site.timelock
             )
-        keys, curve = Target(site, KEYS, site.eigenlayer("key_registrar")), CURVE_TYPES[entry.curve]
+        keys = Target(site, KEYS, site.eigenlayer("key_registrar"))
+        curve = CURVE_TYPES[entry.curve]
         if not (current_curve := await keys.read("getOperatorSetCurveType", key)):
             yield keys.change(f"use {entry.curve} keys in {name}", "configureOperatorSet", key, curve)
         elif current_curve != curve:
@@ -99,7 +105,9 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
 async def _create_set(
     deployment: AvsDeployment, entry: OperatorSetConfig, strategies: list[Address]
 ) -> Change:
-    manager, site, avs = _manager(deployment), deployment.stake, deployment.avs
+    manager = _manager(deployment)
+    site = deployment.stake
+    avs = deployment.avs
     description = f"create operator set {entry.id} with the strategies {format_addresses(strategies)}"
     slashing = deployment.config.slashing
     if slashing is None and await _read_slasher(manager, (avs, entry.id)) is None:
@@ -127,7 +135,8 @@ async def _check_recipient(manager: Target, key: tuple[Address, int], entry: Ope
 
 async def _needs_new_slasher(manager: Target, key: tuple[Address, int]) -> bool:
     """Return True if the slasher is EigenLayer's default: the AVS's address, which may be a hot key."""
-    site, (avs, _) = manager.site, key
+    site = manager.site
+    (avs, _) = key
     if avs == site.timelock:
         return False
     return await _read_slasher(manager, key) == avs and not any(await manager.read("getPendingSlasher", key))
@@ -143,13 +152,16 @@ async def _read_slasher(manager: Target, key: tuple[Address, int]) -> Address | 
 
 async def admit_operators(deployment: AvsDeployment) -> Findings:
     """Update the registrar's allowlist, eject operators that were removed from it, and connect the registrar."""
-    config, site, avs = deployment.config, deployment.stake, deployment.avs
+    config = deployment.config
+    site = deployment.stake
+    avs = deployment.avs
     if not config.operator_sets:
         return
     if "registrar" not in site.addresses:
         yield Note(site.chain_id, "The AVS keeps its own registrar, so `operators` has no effect.")
         return
-    manager, registrar = _manager(deployment), Target(site, REGISTRAR, site.addresses["registrar"])
+    manager = _manager(deployment)
+    registrar = Target(site, REGISTRAR, site.addresses["registrar"])
     is_open = await registrar.read("isOpen", default=True)
     if is_open != config.open_registration:
         description = (
@@ -231,7 +243,8 @@ async def request_tables(deployment: AvsDeployment) -> Findings:
     site = deployment.stake
     for entry in deployment.config.operator_sets:
         registry = Target(site, TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"))
-        key, name = (deployment.avs, entry.id), f"operator set {entry.id}"
+        key = (deployment.avs, entry.id)
+        name = f"operator set {entry.id}"
         calculator = Address.parse(str(deployment.config.table_calculator(entry)))
         terms = site.timelock, entry.max_staleness_s
         is_reserved = await registry.read("hasActiveGenerationReservation", key)
@@ -301,7 +314,8 @@ async def _stake_in_table(site: AvsSite, avs: Address, entry: OperatorSetConfig)
 
 async def configure_slasher(deployment: AvsDeployment) -> Findings:
     """Set a new slasher's terms and roles, and renounce its admin role in the same timelock operation."""
-    slashing, site = deployment.config.slashing, deployment.stake
+    slashing = deployment.config.slashing
+    site = deployment.stake
     if slashing is None:
         return
     slasher = Target(site, SLASHER, site.addresses["slasher"])
@@ -338,9 +352,11 @@ async def connect_slasher(deployment: AvsDeployment) -> Findings:
     if deployment.config.slashing is None:
         return
     site = deployment.stake
-    manager, wanted = Target(site, MANAGER, site.eigenlayer("allocation_manager")), site.addresses["slasher"]
+    manager = Target(site, MANAGER, site.eigenlayer("allocation_manager"))
+    wanted = site.addresses["slasher"]
     for entry in deployment.config.operator_sets:
-        key, name = (deployment.avs, entry.id), f"operator set {entry.id}"
+        key = (deployment.avs, entry.id)
+        name = f"operator set {entry.id}"
         if not await manager.read("isOperatorSet", key):
             continue
         current = await manager.read("getSlasher", key)

@@ -38,7 +38,9 @@ MOVE_BALANCES_NOTE = (
 
 async def configure_fees(deployment: AvsDeployment) -> Findings:
     """Set the vault's prices, and only then connect it to the state machine, so that nothing starts for free."""
-    fees, site, machine = deployment.config.fees, deployment.source, state_machine(deployment)
+    fees = deployment.config.fees
+    site = deployment.source
+    machine = state_machine(deployment)
     current = await machine.read("feeVault", default=ZERO_ADDRESS)
     if fees is None:
         if current != ZERO_ADDRESS:
@@ -61,7 +63,8 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
 
 
 async def _set_terms(site: AvsSite, fees: FeesConfig) -> Findings:
-    vault, terms = Target(site, "AtCostVault", site.addresses["fee_vault"]), fees.terms(site.owner)
+    vault = Target(site, "AtCostVault", site.addresses["fee_vault"])
+    terms = fees.terms(site.owner)
     async for text in check_pricer(site, terms):
         yield Note(site.chain_id, text)
     if tuple(await vault.read("terms", default=Terms().as_struct())) == terms.as_struct():
@@ -78,7 +81,8 @@ async def _set_terms(site: AvsSite, fees: FeesConfig) -> Findings:
 
 
 async def _set_earlier_prices(site: AvsSite, fees: FeesConfig) -> Findings:
-    vault, address = EarlierVault(site.chain, site.addresses["fee_vault"]), site.addresses.get("stream_meter")
+    vault = EarlierVault(site.chain, site.addresses["fee_vault"])
+    address = site.addresses.get("stream_meter")
     meter = None if address is None else StreamMeter(site.chain, address)
     async for change in plan_prices(vault, meter, fees.schedule(site.owner), fees.stream_rate):
         if change.call is None:
@@ -89,7 +93,8 @@ async def _set_earlier_prices(site: AvsSite, fees: FeesConfig) -> Findings:
 
 async def describe_newer_vault(deployment: AvsDeployment) -> str | None:
     """Return how to move to this release's vault, unless the AVS has it, or chooses or needs the earlier kind."""
-    fees, site = deployment.config.fees, deployment.source
+    fees = deployment.config.fees
+    site = deployment.source
     if fees is not None and fees.at_cost and await site.chain.has_code(site.addresses["fee_vault"]):
         build = await identify_deployment(site.chain, site.addresses["fee_vault"])
         if build is not None and build.name == "AtCostVault" and not build.is_current:
@@ -164,7 +169,8 @@ async def _can_sponsor_schedules(site: AvsSite) -> bool:
 
 
 async def _compare_prices(earlier: FeeVault, terms: Terms) -> AsyncIterator[str]:
-    schedule, show = await earlier.fee_schedule(), ETHER.format_amount
+    schedule = await earlier.fee_schedule()
+    show = ETHER.format_amount
     if schedule.token:
         yield (
             f"Fees were paid in the token {schedule.token}, and will be paid in ether. A start fails unless it sends "

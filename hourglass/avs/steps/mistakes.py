@@ -22,9 +22,11 @@ async def flag_minimum_stakes(deployment: AvsDeployment) -> Findings:
     for entry in deployment.config.operator_sets:
         decimals = [await read_share_decimals(site, Address.parse(text)) for text in entry.strategies]
         if entry.min_stake < 10 ** (min(decimals) + LEAST_TOKENS_EXPONENT):
-            places, verdict = min(decimals), "protects nothing. A number without a unit counts single shares"
+            places = min(decimals)
+            verdict = "protects nothing. A number without a unit counts single shares"
         elif entry.min_stake > 10 ** (max(decimals) + MOST_TOKENS_EXPONENT):
-            places, verdict = max(decimals), "operators will not reach. `1 ether` means 10^18 shares"
+            places = max(decimals)
+            verdict = "operators will not reach. `1 ether` means 10^18 shares"
         else:
             continue
         yield Note(

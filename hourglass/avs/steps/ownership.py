@@ -20,7 +20,9 @@ OWNER_ROLES = {
 
 async def assign_roles(deployment: AvsDeployment) -> Findings:
     """Give the state machine's roles to the timelock and the accounts in the file, and revoke all others."""
-    config, site, machine = deployment.config, deployment.source, state_machine(deployment)
+    config = deployment.config
+    site = deployment.source
+    machine = state_machine(deployment)
     held = [(role, site.timelock) for role in ROLES.values()]
     if await site.chain.has_code(machine.address):
         held = await site.history.role_holders(machine.address)
@@ -49,7 +51,8 @@ async def assign_roles(deployment: AvsDeployment) -> Findings:
 async def take_over_guards(deployment: AvsDeployment) -> Findings:
     """Make each guard belong to its chain's timelock, and set its guardian."""
     for site in (deployment.source, *deployment.destinations):
-        guard, deliveries = Target(site, "Guard", site.addresses["guard"]), site.addresses["deliveries"]
+        guard = Target(site, "Guard", site.addresses["guard"])
+        deliveries = site.addresses["deliveries"]
         is_adopted = "deliveries" not in site.creations
         if (
             is_adopted
@@ -73,9 +76,11 @@ async def take_over_avs(deployment: AvsDeployment) -> Findings:
     """Make the timelock the AVS's only admin in EigenLayer, which also makes it the registrar's owner."""
     if not deployment.config.operator_sets:
         return
-    site, avs = deployment.stake, deployment.avs
+    site = deployment.stake
+    avs = deployment.avs
     controller = Target(site, PERMISSIONS, site.eigenlayer("permission_controller"))
-    admins, invited = await controller.read("getAdmins", avs), await controller.read("getPendingAdmins", avs)
+    admins = await controller.read("getAdmins", avs)
+    invited = await controller.read("getPendingAdmins", avs)
     if site.timelock not in admins:
         if site.timelock not in invited:
             description = "invite the timelock to administer the AVS in EigenLayer"

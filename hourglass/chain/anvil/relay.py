@@ -15,10 +15,13 @@ from hourglass.reasons import RETRYABLE_RPC_REASONS
 
 READ_METHODS = ("eth_get", "eth_chainId", "eth_blockNumber", "eth_gasPrice", "eth_feeHistory", "eth_call")
 """Prefixes of the methods that the relay forwards."""
-METHOD_NOT_FOUND, INTERNAL_ERROR, SERVER_ERROR = -32601, -32603, -32000
+METHOD_NOT_FOUND = -32601
+INTERNAL_ERROR = -32603
+SERVER_ERROR = -32000
 RETRY_S = 15.0
 """How long a read is retried. With one more attempt of 30 s, that is anvil's own timeout."""
-INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 2.0
+INITIAL_BACKOFF_S = 0.1
+MAX_BACKOFF_S = 2.0
 BLOCK_HASHES = "0x0000f90827f1c53a10cb7a02335b175320002935"
 """The contract of EIP-2935, which stores the hash of block n in slot n % HISTORY_WINDOW."""
 BEACON_ROOTS = "0x000f3df6d732807ef1319fb7b8bb8522d0beac02"
@@ -85,7 +88,8 @@ async def read_for_fork(
     """Answer a read of anvil, and retry transient errors. Raises ChainError or RpcRefusedError."""
     if hashes.record(method, parameters):
         return EMPTY_SLOT
-    deadline, backoff_s = loop_time() + RETRY_S, INITIAL_BACKOFF_S
+    deadline = loop_time() + RETRY_S
+    backoff_s = INITIAL_BACKOFF_S
     while True:
         try:
             return await real.request(method, *parameters)
@@ -130,7 +134,8 @@ async def serve_reads(real: RpcConnection, block: int) -> AsyncIterator[str]:
             reply = {"error": {"code": SERVER_ERROR, "message": error.detail}}
         return web.json_response({"jsonrpc": "2.0", "id": body["id"], **reply})
 
-    application, path = web.Application(), f"/{secrets.token_hex(16)}"
+    application = web.Application()
+    path = f"/{secrets.token_hex(16)}"
     application.router.add_post(path, answer)
     async with serve_locally(application, shutdown_timeout_s=0.1) as url:
         yield url + path

@@ -22,7 +22,8 @@ FIRST_HALTING_RELEASE = "2766dd98"
 """Commands keep the guarded feeds of this release and later ones, because readers have their addresses."""
 CREATED_BY_CONSTRUCTOR = {"Schedules": ("timedSchedule", "eventSchedule")}
 """Getters of the contracts that a constructor creates. Two builds may differ only in the code of those contracts."""
-PUSH1, PUSH32 = 0x60, 0x7F
+PUSH1 = 0x60
+PUSH32 = 0x7F
 PLACEHOLDER = bytes(WORD_BYTES)
 PREFIX_BYTES = 16
 """Length of the code prefix used for searching. The prefix is part of the function dispatcher and has no immutables."""
@@ -164,9 +165,11 @@ def _starts_with_code(template: bytes, runtime_code: bytes) -> bool:
 @lru_cache(maxsize=4)
 def _word_operands(code: bytes) -> tuple[slice, ...]:
     """Return the positions of the operands of PUSH32."""
-    operands, position = [], 0
+    operands = []
+    position = 0
     while position < len(code):
-        opcode, start = code[position], position + 1
+        opcode = code[position]
+        start = position + 1
         position = start + (opcode - PUSH1 + 1 if PUSH1 <= opcode <= PUSH32 else 0)
         if opcode == PUSH32 and position <= len(code):
             operands.append(slice(start, position))

@@ -60,7 +60,8 @@ def summarize_call(call: Call, chain: EvmChain) -> tuple[str, str]:
 
 
 def _as_contract_call(call: Call, chain: EvmChain) -> CallContract:
-    to, data = call_target(call, chain.state_machine), encode_calldata(chain.machine, call)
+    to = call_target(call, chain.state_machine)
+    data = encode_calldata(chain.machine, call)
     name = call.deployed_name if isinstance(call, CallContract) else ""
     return CallContract(to, data, call_value_wei(call), deployed_name=name)
 
@@ -76,7 +77,9 @@ def _name_deployment(call: CallContract, is_summary: bool) -> str:
 
 
 def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str, str]:
-    to, data, wei = call.to, call.data, call_value_wei(call)
+    to = call.to
+    data = call.data
+    wei = call_value_wei(call)
     if not data:
         return "", f"{ETHER.format_amount(wei)} to {to}"
     ether = f", with {ETHER.format_amount(wei)}" if wei else ""
@@ -99,7 +102,8 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
         return function.name, f"{function.name} of {to}{ether}: {problem}"
     arguments, extra = decoded
     nested = _find_nested_calls(function.name, to, arguments) if depth < MAX_DEPTH else None
-    shown, parameters = [], list(zip(function.inputs, arguments, strict=True))
+    shown = []
+    parameters = list(zip(function.inputs, arguments, strict=True))
     if nested is not None:
         inner = "; ".join(_describe(inner, is_summary, depth + 1)[1] for inner in nested.calls)
         shown.append(inner if is_summary else f"calls=[{inner}]")
@@ -124,7 +128,8 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
 
 def _decode(function: CatalogueFunction, data: bytes) -> tuple[tuple[Any, ...], bytes] | None:
     """Return the arguments and the bytes after them, or None unless the arguments are canonically encoded."""
-    types, encoded = [canonical_type(parameter) for parameter in function.inputs], data[SELECTOR_BYTES:]
+    types = [canonical_type(parameter) for parameter in function.inputs]
+    encoded = data[SELECTOR_BYTES:]
     try:
         arguments = decode_leniently(types, encoded)
         canonical = encode(types, arguments)

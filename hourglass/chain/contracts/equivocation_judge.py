@@ -58,7 +58,8 @@ class Judge(DeployedContract):
 
         Raises RefusedError(EVIDENCE_VOID) if the evidence concerns a TaskMailbox task or another state machine.
         """
-        slot, own_machine = evidence.slot, (self.chain.chain_id, self.chain.state_machine)
+        slot = evidence.slot
+        own_machine = (self.chain.chain_id, self.chain.state_machine)
         if slot.kind is not ContractKind.PHASE:
             raise RefusedError(
                 Reason.EVIDENCE_VOID,

@@ -113,7 +113,8 @@ class EvmInitiators:
 
     async def read_named_consumers(self, phases: Sequence[VersionPhase]) -> dict[VersionPhase, NamedConsumer]:
         """Return the entries of those phases that have ever had a consumer on the source chain."""
-        encode, address = load_contract("Deliveries").encode_call, self.deliveries_address
+        encode = load_contract("Deliveries").encode_call
+        address = self.deliveries_address
         calls = [encode(view, *phase) for phase in phases for view in ("consumerOf", "namedAt")]
         answers = await call_at_head(self.chain, address, calls)
         return {

@@ -30,7 +30,8 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
-CORE, REGISTRAR = load_contract("LocalCore"), load_contract("WorkflowAVSRegistrar")
+CORE = load_contract("LocalCore")
+REGISTRAR = load_contract("WorkflowAVSRegistrar")
 BN254 = 2
 """The value of EigenLayer's `CurveType` for BN254."""
 REMOVAL_EVENT = "OperatorRemovedFromOperatorSet"

@@ -30,7 +30,8 @@ MULTI_SEND_ADDRESSES = tuple(
     )
 )
 """The addresses of `MultiSendCallOnly` 1.4.1 and 1.3.0, from github.com/safe-global/safe-deployments."""
-CALL, DELEGATE_CALL = 0, 1
+CALL = 0
+DELEGATE_CALL = 1
 MAX_BATCH_GAS = 15_000_000
 """The execution gas of one batch's calls. It leaves room for the Safe's own work below the limit of EIP-7825."""
 USABLE_GAS_PERCENT = 90
@@ -57,7 +58,9 @@ PHASE_GUARD = "requireActivePhase"
 """The function name under which a batch lists a guard."""
 _SELECTOR = keccak(b"getPhaseStatus(bytes32,uint32)")[:4]
 # The offsets of the arguments in the code below.
-_EXECUTION_AT, _PHASE_AT, _MACHINE_AT = 9, 45, 58
+_EXECUTION_AT = 9
+_PHASE_AT = 45
+_MACHINE_AT = 58
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.encoding.abi import decode_leniently
 from hourglass.workflow.identifiers import Address, OperatorSetId, TxHash
 
-MANAGER, SLASHER = "LocalAllocationManager", "AllocationManagerSlasher"
+MANAGER = "LocalAllocationManager"
+SLASHER = "AllocationManagerSlasher"
 SLASHER_UPDATED = keccak(b"SlasherUpdated((address,uint32),address,uint32)")
 OPERATOR_SLASHED = keccak(b"OperatorSlashed(address,(address,uint32),address[],uint256[],string)")
 SENTENCE_OF = declare_functions("sentenceOf(bytes32)(((address,uint32),address,uint64,uint64,uint8,bytes))")

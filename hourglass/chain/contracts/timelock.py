@@ -80,10 +80,12 @@ class Timelock(DeployedContract):
 
     async def next_calls(self, calls: Sequence[CallContract]) -> NextCalls:
         """Return what must be sent now so that the timelock makes these calls."""
-        operation, schedule = await self.operation(calls), None
+        operation = await self.operation(calls)
+        schedule = None
         if operation.ready_at == UNSET:
             delay_s = await self.delay_s()
-            schedule, is_due = self.build_schedule_call(operation, delay_s), delay_s == 0
+            schedule = self.build_schedule_call(operation, delay_s)
+            is_due = delay_s == 0
         else:
             is_due = operation.ready_at <= (await self.chain.head()).timestamp
         return NextCalls(operation, schedule, self.build_execute_call(operation) if is_due else None)
@@ -122,7 +124,8 @@ class Timelock(DeployedContract):
         Most operations wait exactly the minimum delay, so the search starts that long before `ready_at`. It continues
         forwards, in case the minimum was shorter then, and finally backwards.
         """
-        head, expected_at = await self.chain.head(), ready_at - await self.delay_s()
+        head = await self.chain.head()
+        expected_at = ready_at - await self.delay_s()
         expected = await first_block_since(self.chain, head, expected_at)
         ready = await first_block_since(self.chain, head, ready_at + 1)
         logs = await self._first_logs_of(operation_id, expected, ready, newest_first=False)

@@ -118,7 +118,9 @@ async def plan_upgrade(chain: EvmChain, to: Address | None) -> UpgradePlan:
         deployed = {name: await chain.has_code(compute_create2_address(code)) for name, code in codes.items()}
         missing = {name: code for name, code in codes.items() if not deployed[name]}
     else:
-        target, is_current, missing = await implementation_at(chain, to), to == current.address, {}
+        target = await implementation_at(chain, to)
+        is_current = to == current.address
+        missing = {}
     blocker = "" if is_current else await _find_upgrade_blocker(chain, current, target, history, newest)
     return UpgradePlan(current, None if is_current else target, before, history.upgraders, missing, blocker)
 

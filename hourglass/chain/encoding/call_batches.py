@@ -28,13 +28,15 @@ MAX_INPUT_BYTES = 48_000
 """The control run carries the calls in creation code, which EIP-3860 limits to 49,152 bytes."""
 MAX_RESULT_BYTES, MAX_OUTPUT_BYTES = 65_536, 262_144
 """A longer result is left to a single call. The program stops once its output exceeds the second size."""
-CONTROL_GAS, CAPPED_GAS = GAS_CAP // 4, GAS_CAP // 2
+CONTROL_GAS = GAS_CAP // 4
+CAPPED_GAS = GAS_CAP // 2
 ROOMY_GAS = 24_000_000
 """A sender run that starts with more gas gives each call `GAS_CAP`, like a single call, and else `CAPPED_GAS`."""
 MAX_USED_GAS = CONTROL_GAS // 2
 """A call that uses more is left to a single call, because it may have caught a nested call's lack of gas."""
 REVERTED, RETURNED, UNDECIDED = range(3)
-LENGTH_BYTES, RECORD_HEAD_BYTES = 2, 4
+LENGTH_BYTES = 2
+RECORD_HEAD_BYTES = 4
 ENTRY_HEAD_BYTES = ADDRESS_BYTES + LENGTH_BYTES
 
 
@@ -56,7 +58,8 @@ def _build_program(address: int, gas_per_call: bytes) -> bytes:
         0, 7 * WORD_BYTES, WORD_BYTES
     )
     cursor, end, gas, size, gas_before, status = (op("mload", at) for at in range(0, buffer, WORD_BYTES))
-    returned, calldata_at = op("returndatasize"), WORD_BYTES + ENTRY_HEAD_BYTES
+    returned = op("returndatasize")
+    calldata_at = WORD_BYTES + ENTRY_HEAD_BYTES
     target = op("shr", 96, op("calldataload", WORD_BYTES))
     is_too_costly = op(
         "or", op("gt", op("sub", gas_before, op("gas")), MAX_USED_GAS), op("gt", returned, MAX_RESULT_BYTES)
@@ -103,7 +106,8 @@ def _build_creation_code(own_size: int) -> bytes:
     """Return code that passes the bytes after it to the program. It reverts with the output, because returned bytes
     would be deployed, at a price and within a size limit.
     """
-    size, returned = op("sub", op("codesize"), push(own_size)), op("returndatasize")
+    size = op("sub", op("codesize"), push(own_size))
+    returned = op("returndatasize")
     return b"".join(
         (
             op("codecopy", 0, own_size, size),
@@ -121,7 +125,8 @@ CONTROL_CREATION_CODE = _build_creation_code(len(_build_creation_code(0)))
 
 def encode_calls(calls: Sequence[ViewCall], first_word: int = 0) -> tuple[bytes, int]:
     """Return the program's input for the leading calls that fit in one request, and their number."""
-    encoded, count = bytearray(first_word.to_bytes(WORD_BYTES)), 0
+    encoded = bytearray(first_word.to_bytes(WORD_BYTES))
+    count = 0
     for to, data in calls:
         if len(encoded) + ENTRY_HEAD_BYTES + len(data) > MAX_INPUT_BYTES:
             break
@@ -152,7 +157,8 @@ def decode_records(count: int, output: bytes) -> list[CallOutcome | None]:
     outcomes: list[CallOutcome | None] = []
     end = 0
     while end < len(output):
-        status, start = output[end], end + RECORD_HEAD_BYTES
+        status = output[end]
+        start = end + RECORD_HEAD_BYTES
         end = start + int.from_bytes(output[end + 1 : start])
         if status > UNDECIDED or end > len(output) or len(outcomes) == count:
             raise ValueError(f"expected the records of at most {count} calls")

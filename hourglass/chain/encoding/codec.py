@@ -39,7 +39,8 @@ class Contract:
 
     def __init__(self, abi: list[dict[str, Any]], bytecode: bytes) -> None:
         """Index the functions, events and errors of a compiler-generated ABI."""
-        self.abi, self.bytecode = abi, bytecode
+        self.abi = abi
+        self.bytecode = bytecode
         self._functions: dict[str, _Function] = {}
         self._events: dict[bytes, _Event] = {}
         self._named_events: dict[str, tuple[bytes, _Event]] = {}
@@ -147,7 +148,8 @@ class Contract:
 
         The name is "Panic" or "Error" for Solidity's built-in errors, and empty for an unknown selector.
         """
-        selector, rest = data[:SELECTOR_BYTES], data[SELECTOR_BYTES:]
+        selector = data[:SELECTOR_BYTES]
+        rest = data[SELECTOR_BYTES:]
         name, kinds = self._errors.get(
             selector,
             {PANIC_SELECTOR: ("Panic", ("uint256",)), ERROR_SELECTOR: ("Error", ("string",))}.get(

@@ -52,7 +52,8 @@ BLOOM_BITS = 2_048
 
 def decode_block(header: Json) -> Block:
     """Decode an `eth_getBlockByNumber` result. Raises ValueError if the number or timestamp exceeds 64 bits."""
-    number, timestamp = int(header["number"], 16), int(header["timestamp"], 16)
+    number = int(header["number"], 16)
+    timestamp = int(header["timestamp"], 16)
     if max(number, timestamp) > MAX_UINT64:
         raise ValueError("a block's number and timestamp must fit in 64 bits")
     return Block(
@@ -225,7 +226,9 @@ def decode_phase_mask(bits: int, count: int) -> frozenset[PhaseIndex]:
 
 
 # Calling an enum class runs two Python functions. A failed call is not cached, so the members bound these caches.
-_execution_status, _phase_type, _phase_status = cache(ExecutionStatus), cache(PhaseType), cache(PhaseStatus)
+_execution_status = cache(ExecutionStatus)
+_phase_type = cache(PhaseType)
+_phase_status = cache(PhaseStatus)
 
 
 def decode_phase(view: tuple[Any, ...]) -> PhaseView:
@@ -271,7 +274,8 @@ def read_bloom(bloom: object) -> int:
 
 @cache
 def _bloom_mask(emitter: Address) -> int:
-    digest, mask = keccak(bytes(emitter)), 0
+    digest = keccak(bytes(emitter))
+    mask = 0
     for start in (0, 2, 4):
         mask |= 1 << int.from_bytes(digest[start : start + 2], "big") % BLOOM_BITS
     return mask

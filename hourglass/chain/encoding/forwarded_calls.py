@@ -22,7 +22,8 @@ def _build_program() -> bytes:
     """Return runtime code with the formats of `call_batches`. `UNDECIDED` marks a target without code."""
     cursor_at, end_at, left_at, size_at, used_at, status_at, buffer = range(0, 7 * WORD_BYTES, WORD_BYTES)
     cursor, end, left, size, used, status = (op("mload", at) for at in range(0, buffer, WORD_BYTES))
-    target, has_call = op("shr", 96, op("calldataload", cursor)), op("lt", cursor, op("calldatasize"))
+    target = op("shr", 96, op("calldataload", cursor))
+    has_call = op("lt", cursor, op("calldatasize"))
     has_gas = op("gt", op("gas"), op("add", OWN_GAS, op("add", left, op("shr", 4, left))))
     has_returned = op("eq", status, RETURNED)
     body = (

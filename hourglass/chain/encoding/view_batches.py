@@ -19,7 +19,8 @@ RESULT_BYTES = 1 + WORD_BYTES
 
 def encode_views(calls: Sequence[ViewCall]) -> bytes:
     """Return creation code that makes up to `MAX_VIEWS` calls, and returns their results."""
-    code, scratch = bytearray(), len(calls) * RESULT_BYTES
+    code = bytearray()
+    scratch = len(calls) * RESULT_BYTES
     for index, (to, data) in enumerate(calls):
         for offset in range(0, len(data), WORD_BYTES):
             word = data[offset : offset + WORD_BYTES].ljust(WORD_BYTES, b"\0")

@@ -68,7 +68,8 @@ class HttpPool:
         """Close the connections, now or when the last request in flight ends."""
         self._is_closed = True
         if self._session is not None and not self._in_flight:
-            session, self._session = self._session, None
+            session = self._session
+            self._session = None
             await session.close()
 
 

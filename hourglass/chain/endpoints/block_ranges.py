@@ -56,8 +56,10 @@ class RangeSize:
             return
         self._successes += 1
         if self._successes >= self._probe_after:
-            self._successes, self._probe_after = 0, 2 * self._probe_after
-            self._limit, self._smallest_rejected = self.blocks, MAX_RANGE + 1
+            self._successes = 0
+            self._probe_after = 2 * self._probe_after
+            self._limit = self.blocks
+            self._smallest_rejected = MAX_RANGE + 1
         between = (
             MAX_RANGE if self._smallest_rejected > MAX_RANGE else (self.blocks + self._smallest_rejected) // 2
         )
@@ -116,7 +118,8 @@ async def read_in_ranges(
 
     `size` sets the initial range size, for callers that expect a match nearby. It adapts to the endpoint's limit.
     """
-    size, total = size or RangeSize(MAX_RANGE), last - first + 1
+    size = size or RangeSize(MAX_RANGE)
+    total = last - first + 1
     while first <= last:
         search_progress.get()(total - (last - first + 1), total)
         size.blocks = min(size.blocks, last - first + 1)

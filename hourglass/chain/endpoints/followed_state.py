@@ -70,7 +70,9 @@ class FollowedState:
 
     def reset(self) -> None:
         """Discard the head and all results, because the watcher's logs may not cover every change."""
-        self.last_logs, self.first_block, self._head = dict.fromkeys(self.last_logs, 0), None, None
+        self.last_logs = dict.fromkeys(self.last_logs, 0)
+        self.first_block = None
+        self._head = None
         self._resets += 1
         self.logs.reset()
 

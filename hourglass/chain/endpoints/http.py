@@ -33,7 +33,8 @@ REQUEST_ID = 1
 """The ID of every JSON-RPC request. A constant is enough, because concurrent requests use separate connections."""
 MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 """Maximum response size. Only log queries over many blocks can reach it, and those are retried with smaller ranges."""
-FIRST_REDIRECT, FIRST_SERVER_ERROR = 300, 500
+FIRST_REDIRECT = 300
+FIRST_SERVER_ERROR = 500
 REDIRECTS = frozenset({301, 302, 307, 308})
 """Redirect statuses that are followed by repeating the POST. HTTP clients normally switch to GET after 301 and 302,
 which RPC endpoints do not accept.
@@ -137,7 +138,8 @@ class RequestBatcher:
 
     def _send_all(self) -> None:
         self._hold = None
-        requested, self._queued = [entry for entry in self._queued if not entry[1].done()], []
+        requested = [entry for entry in self._queued if not entry[1].done()]
+        self._queued = []
         for start in range(0, len(requested), MAX_BATCH_SIZE):
             batch = requested[start : start + MAX_BATCH_SIZE]
             if len(batch) == 1:

@@ -47,8 +47,10 @@ class BlockDelayTracker:
             # The delay is how long the block had existed when the endpoint last reported the previous head.
             missing_s = max(0.0, self._seen_at - newest.timestamp)
             self._clock_offset_s = min(self._clock_offset_s, missing_s)
-            self._late_s, self._late_at = missing_s - self._clock_offset_s, now
-        self._newest, self._seen_at = newest, now
+            self._late_s = missing_s - self._clock_offset_s
+            self._late_at = now
+        self._newest = newest
+        self._seen_at = now
 
     def block_delay_s(self, now: float) -> float:
         """Return the minimum number of seconds by which the latest block was reported late. Old measurements count as

@@ -21,7 +21,9 @@ from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
-LATEST, PENDING, RECEIPT = "latest", "pending", "eth_getTransactionReceipt"
+LATEST = "latest"
+PENDING = "pending"
+RECEIPT = "eth_getTransactionReceipt"
 PINNED_BY_HASH = frozenset({"eth_call", "eth_getBalance"})
 PINNED_BY_NUMBER = frozenset({"eth_getCode", "eth_estimateGas", "eth_createAccessList"})
 """Methods that are pinned by block number, because not every endpoint accepts a block hash for them (EIP-1898)."""
@@ -33,7 +35,8 @@ HEAD_CACHE_ROUND_TRIPS = 2
 Another program may send a transaction while the head block is cached. Sending takes more round trips than this limit,
 so the cache expires before that transaction is mined.
 """
-INITIAL_BACKOFF_S, MAX_BACKOFF_S = 0.1, 5.0
+INITIAL_BACKOFF_S = 0.1
+MAX_BACKOFF_S = 5.0
 INITIAL_HEAD_POLLS = 3
 ATTEMPTS_PER_HEAD = 3
 """Number of times that a request is tried at the same block. After that, the head block is fetched again."""
@@ -126,8 +129,10 @@ class MonotonicReads(RpcWrapper):
 
     async def _request_at_head(self, build: Callable[[Any], tuple[Any, ...]], block: Any = None) -> Any:
         """Retry a request until a node that has the head block responds, unless it names a `block` that is old."""
-        deadline, backoff = loop_time() + 2 * MAX_NODE_LAG_S, INITIAL_BACKOFF_S
-        tries, newest = 0, None
+        deadline = loop_time() + 2 * MAX_NODE_LAG_S
+        backoff = INITIAL_BACKOFF_S
+        tries = 0
+        newest = None
         while True:
             if block is None and tries % ATTEMPTS_PER_HEAD == 0:
                 # Refresh the head in case of a reorg, but not on every attempt: with two nodes in round-robin, one node
@@ -142,7 +147,8 @@ class MonotonicReads(RpcWrapper):
                 if is_final or (block and not tries and await is_old_block(self, block)):
                     raise
             await asyncio.sleep(backoff)
-            backoff, tries = min(2 * backoff, MAX_BACKOFF_S), tries + 1
+            backoff = min(2 * backoff, MAX_BACKOFF_S)
+            tries = tries + 1
 
     async def _fetch_head(self) -> SeenBlock:
         # Poll several times at first, because one node may not have seen an earlier command's transaction yet.
@@ -168,7 +174,8 @@ class MonotonicReads(RpcWrapper):
             self._older_since = self._older_since or loop_time()
             if loop_time() < self._older_since + MAX_NODE_LAG_S:
                 return False
-        self._newest, self._older_since = head, None
+        self._newest = head
+        self._older_since = None
         return True
 
     async def _request_with_retries(self, method: str, *parameters: Any) -> Any:
@@ -176,7 +183,8 @@ class MonotonicReads(RpcWrapper):
         idempotent.
         """
         self._has_sent = self._has_sent or method == "eth_sendRawTransaction"
-        deadline, backoff = loop_time() + RETRY_TIMEOUT_S, INITIAL_BACKOFF_S
+        deadline = loop_time() + RETRY_TIMEOUT_S
+        backoff = INITIAL_BACKOFF_S
         while True:
             try:
                 send = partial(self._pacer.run, method, partial(self.rpc.request, method, *parameters))

@@ -65,7 +65,8 @@ class HeadNotifier:
             self._listening = asyncio.create_task(self._listen())
         now = loop_time()
         self._renew_if_stalled(seen, now)
-        receipt_block, self._receipt_block = self._receipt_block, None
+        receipt_block = self._receipt_block
+        self._receipt_block = None
         if self.count != count or (receipt_block is not None and receipt_block > seen):
             return
         if self.newest is None or self.newest < seen:
@@ -118,7 +119,8 @@ class HeadNotifier:
             self._timeout.reschedule(now)
 
     async def _listen(self) -> None:
-        backoff, has_warned = INITIAL_BACKOFF_S, False
+        backoff = INITIAL_BACKOFF_S
+        has_warned = False
         for subscribe in cycle(self.subscriptions):
             detail = "The endpoint has ended the subscription."
             try:
@@ -126,7 +128,8 @@ class HeadNotifier:
                     async for number in blocks:
                         if self.newest is None:
                             log.info("new blocks are announced", block=number)
-                        backoff, has_warned = INITIAL_BACKOFF_S, False
+                        backoff = INITIAL_BACKOFF_S
+                        has_warned = False
                         self._notify(number)
             except TimeoutError:
                 detail = "The subscription sends no notifications although there are new blocks."
@@ -135,7 +138,8 @@ class HeadNotifier:
                 detail = error.detail if isinstance(error, ChainError) else repr(error)
             if not has_warned:
                 log.warning("polling for new blocks until they are announced again", detail=detail)
-            has_warned, self._timeout = True, None
+            has_warned = True
+            self._timeout = None
             if self.newest is not None:
                 self._notify(None)
             await asyncio.sleep(backoff)

@@ -54,7 +54,8 @@ async def share_response(send: Callable[[], Awaitable[Any]], method: str, *ident
 def further_budget() -> Iterator[None]:
     """Give the block's searches a budget of their own, if the reading's other searches could leave them none."""
     reading = current_reading.get() or Reading()
-    spent, reading.queries = reading.queries, 0
+    spent = reading.queries
+    reading.queries = 0
     try:
         yield
     finally:

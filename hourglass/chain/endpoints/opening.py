@@ -100,7 +100,8 @@ class ArchiveFallback(RpcWrapper):
                 raise
 
     async def _request_archive(self, method: str, *parameters: Any) -> Any:
-        health, began = self._health, loop_time()
+        health = self._health
+        began = loop_time()
         if began < health.retry_at:
             raise ChainError(health.reason, f"a request failed in the last {BACKOFF_S:g} s.")
         try:

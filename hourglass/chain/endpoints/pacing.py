@@ -19,7 +19,8 @@ from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection, RpcRe
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.logger import Logger
 
-FIRST_BACKOFF_S, MAX_BACKOFF_S = 0.25, 4.0
+FIRST_BACKOFF_S = 0.25
+MAX_BACKOFF_S = 4.0
 FIRST_RATE, MIN_RATE = 8.0, 0.5
 """Requests per second. The first halving starts from the last second's responses, but from at least `FIRST_RATE`.
 At `MIN_RATE`, six nodes that share a key use half of the smallest common plan, which serves about six calls a second.

@@ -351,7 +351,8 @@ class EndpointPool:
         heads = sorted(await self._fetch_heads(self._voting_endpoints()), key=lambda head: -head.number)
         # Query all endpoints, because others may have received the block since. An endpoint without it does not vote.
         voters = [head.endpoint for head in heads]
-        count, refusals = len(heads), list[RpcRefusedError]()
+        count = len(heads)
+        refusals = list[RpcRefusedError]()
         for head in {head.block: head for head in heads[self.quorum - 1 :]}.values():
             count = await self._count_agreeing_endpoints(head, heads)
             if count < self.quorum:
@@ -365,7 +366,8 @@ class EndpointPool:
             if request[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
                 # Callers have a fallback for endpoints that do not support simulation.
                 raise refused[0]
-            count, refusals = len(votes), refusals + refused
+            count = len(votes)
+            refusals = refusals + refused
         raise self._no_quorum_error(count, refusals)
 
     async def _quorum_head(self, options: Sequence[Any]) -> Any:
@@ -632,7 +634,8 @@ class EndpointPool:
             return
         if endpoint.reason in RETRYABLE_RPC_REASONS:
             endpoint.failures = 0
-        endpoint.reason, endpoint.unhealthy_until = None, 0.0
+        endpoint.reason = None
+        endpoint.unhealthy_until = 0.0
         if not self.is_isolated:
             log.info("chain endpoint is back", endpoint=endpoint.name)
 

@@ -13,7 +13,8 @@ MIN_SECRET_LENGTH = 8
 """Minimum length of a URL segment that is treated as a secret. Shorter segments are versions and network names."""
 MAX_MESSAGE_LENGTH = 32_768
 """Characters of an error message that are searched and kept. A reverting contract can choose a very long message."""
-IPC_SCHEME, IPC_SUFFIX = "ipc://", ".ipc"
+IPC_SCHEME = "ipc://"
+IPC_SUFFIX = ".ipc"
 
 
 def mask_url(url: str) -> str:
@@ -51,8 +52,10 @@ def redact_secrets(url: str, message: object, headers: Iterable[str] = ()) -> st
 
     Some endpoints echo the request, including the API key in the URL or in the values of `headers`.
     """
-    parts, text = urlsplit(url), str(message)
-    is_cut, text = len(text) > MAX_MESSAGE_LENGTH, text[:MAX_MESSAGE_LENGTH]
+    parts = urlsplit(url)
+    text = str(message)
+    is_cut = len(text) > MAX_MESSAGE_LENGTH
+    text = text[:MAX_MESSAGE_LENGTH]
     longest = 2 * len(url)  # leaves room for the base64 of the credentials
     keys = re.split(r"[/?&=]", f"{parts.path}?{parts.query}")
     credentials = [parts.password or ""]

@@ -377,7 +377,8 @@ class _EventDrivenProvider(PersistentConnectionProvider):
         request_id: Any,
         timeout: float | None = None,  # noqa: ASYNC109  # matches web3.py's signature
     ) -> RPCResponse:
-        responses, key = self._request_processor._request_response_cache, generate_cache_key(request_id)
+        responses = self._request_processor._request_response_cache
+        key = generate_cache_key(request_id)
         try:
             while key not in responses:
                 self._handle_listener_task_exceptions()

@@ -42,10 +42,8 @@ class ScannedBlocks:
         """Mark the blocks from `first` to `last`, inclusive, as read."""
         disjoint = [span for span in self.ranges if span[1] < first - 1 or span[0] > last + 1]
         overlapping = [span for span in self.ranges if span not in disjoint]
-        firsts, lasts = (
-            [first, *(span[0] for span in overlapping)],
-            [last, *(span[1] for span in overlapping)],
-        )
+        firsts = [first, *(span[0] for span in overlapping)]
+        lasts = [last, *(span[1] for span in overlapping)]
         self.ranges = sorted([*disjoint, (min(firsts), max(lasts))])
 
     def next_unscanned_range(self, block: int, end: int) -> tuple[int, int] | None:
@@ -126,7 +124,8 @@ def _has_ended(
 
 async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[LoggedEvent, ...]:
     """Return all events of an execution in order, or an empty tuple if it is unknown. Raises ChainError."""
-    head, execution = await chain.head(), await chain.execution(execution_id)
+    head = await chain.head()
+    execution = await chain.execution(execution_id)
     workflow = None if execution is None else await chain.workflow(execution.workflow_id)
     if execution is None or workflow is None:
         return ()
@@ -134,7 +133,8 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
     views = await gather_or_cancel(chain.phase(execution_id, index) for index in indices)
     phases = {index: view for index, view in zip(indices, views, strict=True) if view is not None}
     by_position: dict[tuple[int, int], LoggedEvent] = {}
-    read, size = ScannedBlocks(), RangeSize(FIRST_RANGE)
+    read = ScannedBlocks()
+    size = RangeSize(FIRST_RANGE)
 
     async def look(first: BlockNumber, last: BlockNumber) -> bool:
         events = await chain.execution_events(execution_id, first, last)

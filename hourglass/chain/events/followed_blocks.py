@@ -100,10 +100,8 @@ class FollowedBlocks:
             return FindCommonAncestor() if self._head_indicates_reorg(head) else WaitForBlock()
         if self.unchecked is not None and target <= self.unchecked.number and target < head.number:
             return WaitForBlock()
-        settled, furthest = (
-            min(target, head.number - SETTLED_SPAN.to_blocks(self.block_s)),
-            after + self.range_size.blocks - 1,
-        )
+        settled = min(target, head.number - SETTLED_SPAN.to_blocks(self.block_s))
+        furthest = after + self.range_size.blocks - 1
         if after <= settled:
             return ReadSettledRange(after, BlockNumber(min(settled, furthest)))
         if self.unchecked is not None or (self.is_fast_chain and after < target):

@@ -109,7 +109,8 @@ class BackfillHorizon:
 
         If it is not, set `next_to_check` to an older block.
         """
-        age, depth = self.newest.timestamp - block.timestamp, self.newest.number - block.number
+        age = self.newest.timestamp - block.timestamp
+        depth = self.newest.number - block.number
         if age >= MAX_TIMEOUT_S:
             return True
         # Search at most twice as deep per step, because block times may have been longer in the past.
@@ -157,7 +158,9 @@ async def backfill_events(
 
     Endpoint errors are retried indefinitely.
     """
-    size, backoff, is_old = RangeSize(), poll_interval_s, False
+    size = RangeSize()
+    backoff = poll_interval_s
+    is_old = False
     horizon: BackfillHorizon | None = None
     while first <= last:
         start = BlockNumber(max(first, last - size.blocks + 1))

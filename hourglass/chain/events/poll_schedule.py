@@ -32,7 +32,8 @@ EARLIER_S, LATER_S = 0.03, 0.3
 `EARLIER_S` is subtracted if the poll found the new block, and doubles with each consecutive success. `LATER_S` is added
 if the poll came too early.
 """
-DELAY_SAMPLE_COUNT, PUNCTUAL_S = 256, 2.0
+DELAY_SAMPLE_COUNT = 256
+PUNCTUAL_S = 2.0
 MAX_ADDED_S = 0.2
 """Limits the wait before the first poll for a new block. The wait may exceed the fastest recent block arrival by at
 most this many seconds.
@@ -103,7 +104,8 @@ class PollSchedule:
         elif not (is_steady and gap_s > 0 and gap_s % self._slot_s == 0):  # not just empty slots
             if is_steady and gap_s < self._slot_s:
                 self._required = min(2 * self._required, MAX_STREAK)
-            self._slot_s, self._streak = gap_s, 1
+            self._slot_s = gap_s
+            self._streak = 1
             self._observed_delays.clear()
 
     @property

@@ -159,7 +159,8 @@ class _Watcher(Generic[E]):
 
     def handle_failure(self, is_refused: bool) -> None:
         """Handle an endpoint failure: fetch the head again, and request fewer blocks at a time."""
-        self.head, self.concurrency = None, 1
+        self.head = None
+        self.concurrency = 1
         if is_refused:
             self.shared.logs.record_refusal()
         # The retry then omits the logs that only shared views need, in case they exceed the endpoint's limit.
@@ -211,7 +212,8 @@ class _Watcher(Generic[E]):
                 if (self.followed.unchecked or self.followed.tip) != self.head:
                     self.shared.reset()  # The latest logs are unread, as while they await confirmations.
                 self.shared.share(self.head, self.polls.next_block_time(loop_time()))
-                now, self.head = self.head.timestamp, None
+                now = self.head.timestamp
+                self.head = None
                 return self._announce_new_head(now)
 
     async def _read_settled_range(
@@ -250,8 +252,12 @@ class _Watcher(Generic[E]):
     async def _read_recent_range(
         self, first: BlockNumber, last: BlockNumber, head: Block
     ) -> tuple[E | Reorged | HeadAdvanced, ...]:
-        followed, size, count = self.followed, self.followed.range_size, last - first + 1
-        tip, unchecked, is_full = followed.tip, followed.unchecked, count == size.blocks
+        followed = self.followed
+        size = self.followed.range_size
+        count = last - first + 1
+        tip = followed.tip
+        unchecked = followed.unchecked
+        is_full = count == size.blocks
         assert tip is not None
         # Read the header before the events, so that a reorg between the two makes a later hash check fail.
         end = head if last == head.number else await self._fetch_block(last)
@@ -288,8 +294,10 @@ class _Watcher(Generic[E]):
 
     async def _has_missed_events(self) -> bool:
         """Read the oldest unverified blocks a second time, and return True if the first read missed events."""
-        again, rest = self.read_once[:-REREAD_BLOCKS], self.read_once[-REREAD_BLOCKS:]
-        first, last = again[0].first, again[-1].last
+        again = self.read_once[:-REREAD_BLOCKS]
+        rest = self.read_once[-REREAD_BLOCKS:]
+        first = again[0].first
+        last = again[-1].last
         try:
             # Some endpoints limit log queries to 5 or 10 blocks.
             ranges = read_in_ranges(self.chain.events, first, last.number)

@@ -104,7 +104,8 @@ class Authorization:
         called the schedule must pass too. Anyone can call a schedule, and calls by third parties bypass the schedule's
         daily limit.
         """
-        initiator, event = execution.initiator, decode_event_payload(execution.payload)
+        initiator = execution.initiator
+        event = decode_event_payload(execution.payload)
         if not await self.acts_for_creator(creator, initiator):
             return False
         if initiator == creator or event is None or self.accounts is None:
@@ -137,7 +138,8 @@ class Authorization:
         for _ in range(MAX_UPSTREAM_DEPTH):
             if not is_phase_result_log(event.topics):
                 return None
-            upstream, trust = await self._read_upstream(event), upstream_trust_of(event.topics)
+            upstream = await self._read_upstream(event)
+            trust = upstream_trust_of(event.topics)
             if objection := await self._object_to_placeholder(event, upstream):
                 return UnauthorizedUpstream(upstream, objection)
             creators.append(Address(event.topics[LOGGED_TOPIC_COUNT][-ADDRESS_BYTES:]))
@@ -211,7 +213,8 @@ class Authorization:
         machine = self.chain.for_state_machine(state_machine)
         if not (retried := await find_retried(machine, upstream.payload)):
             return ""
-        head, sources = await self.chain.head(), list[PastExecution]()
+        head = await self.chain.head()
+        sources = list[PastExecution]()
         if self.accounts is not None and state_machine == self.chain.state_machine:
             kept_from = await Resumes(self.chain, self.accounts).find_sources(upstream, head)
             if isinstance(kept_from, Objection):

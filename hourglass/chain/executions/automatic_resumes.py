@@ -27,7 +27,8 @@ def objection_to_aggregator(
     executions: Sequence[PastExecution], plan: ResumePlan, time: int
 ) -> Objection | None:
     """Return why only the schedule's owner may start this retry at this time, or None."""
-    last, definition = executions[-1], plan.workflow.definition
+    last = executions[-1]
+    definition = plan.workflow.definition
     has_calls = any(result.has_calls for earlier in executions for result in earlier.list_results())
     if last.view.status is ExecutionStatus.CANCELLED:
         cause = "was cancelled"

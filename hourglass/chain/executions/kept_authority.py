@@ -41,7 +41,8 @@ class Judges:
     @classmethod
     async def of_consumer(cls, chain: ChainState, consumer: Address, head: Block) -> "Judges":
         """Return a consumer with its policy and its guard, if it has them. Raises ChainError."""
-        policy, guard = await read_policy(chain, consumer, head), await read_guard(chain, consumer, head)
+        policy = await read_policy(chain, consumer, head)
+        guard = await read_guard(chain, consumer, head)
         return cls([consumer], [policy] if policy else [], [guard] if guard else [])
 
 

@@ -71,7 +71,8 @@ async def _read_cause(chain: Chain, logged: LoggedEvent, assumed: MissCause) -> 
     if transaction is None:
         detail = f"The RPC endpoint does not have transaction 0x{logged.tx_hash.hex()}."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)
-    stated, sender = find_stated_cause(transaction.data), Address.parse(transaction.sender)
+    stated = find_stated_cause(transaction.data)
+    sender = Address.parse(transaction.sender)
     if stated is None or stated is assumed:
         return assumed
     listed = await chain.aggregators()
@@ -85,10 +86,8 @@ async def _read_cause(chain: Chain, logged: LoggedEvent, assumed: MissCause) -> 
 async def _read_list_at(chain: Chain, logged: LoggedEvent, current: Sequence[Address]) -> Sequence[Address]:
     """Return the aggregators that were listed when an event was logged. An empty list admits anyone."""
     topics = (load_contract("WorkflowStateMachine").event_topic("AggregatorsSet"),)
-    read, position = (
-        partial(chain.logs_matching, chain.state_machine, topics),
-        (logged.block, logged.log_index),
-    )
+    read = partial(chain.logs_matching, chain.state_machine, topics)
+    position = (logged.block, logged.log_index)
     async for _, changes in search_in_ranges(read, logged.block, (await chain.head()).number):
         if any((change.block, change.log_index) > position for change in changes):
             break

@@ -60,7 +60,8 @@ class Objections:
 
     async def judge(self, execution: NextExecution) -> Resume | Objection:
         """Return what the execution keeps, or why it must not run. A final objection precedes a temporary one."""
-        head, waiting = await self.chain.head(), None
+        head = await self.chain.head()
+        waiting = None
         resume = await self.resumes.plan(execution.earlier, execution.version, execution.start, head)
         if isinstance(resume, Objection):
             return resume
@@ -78,7 +79,8 @@ class Objections:
         An objection to any version since the last result's is final, because the author may have served the event by
         hand while that version was the latest.
         """
-        latest, count = execution.version, 1
+        latest = execution.version
+        count = 1
         if execution.earlier:
             own = await fetch_execution_workflow(self.chain, execution.earlier[-1].execution_id)
             count += max(0, latest.version - own.version)
@@ -95,7 +97,8 @@ class Objections:
 
     async def object_to_automatic_resume(self, last: ExecutionView) -> Objection | None:
         """Return why an aggregator must not follow this execution, which has results, now. Returns None if it may."""
-        chain, claimed = self.chain, decode_event_payload(last.payload)
+        chain = self.chain
+        claimed = decode_event_payload(last.payload)
         original, retried = (None, []) if claimed is None else await trace_retries(chain, claimed)
         if original is None or (located := await locate_starting_event(chain, original)) is None:
             return Objection(f"No event has started execution 0x{last.execution_id.hex()}.")
@@ -143,7 +146,8 @@ async def _check_dismissal(case: _Case) -> Objection | None:
 
 
 async def _check_manual_run(case: _Case) -> Objection | None:
-    judge, execution = case.judge, case.execution
+    judge = case.judge
+    execution = case.execution
     owner = await judge.accounts.owner_of(execution.schedule)
     if owner == execution.schedule:
         return None  # An account's own execution would count against itself.
@@ -153,7 +157,8 @@ async def _check_manual_run(case: _Case) -> Objection | None:
 
 
 async def _check_owners_limits(case: _Case) -> Objection | None:
-    start, resume = case.execution.start, case.resume
+    start = case.execution.start
+    resume = case.resume
     if start.is_by_owner or not resume.executions:
         return None
     return objection_to_aggregator(resume.executions, resume.plan, start.time)
@@ -171,14 +176,16 @@ async def _check_destination_chains(case: _Case) -> Objection | None:
 
 
 async def _check_followers(case: _Case) -> Objection | None:
-    judge, resume = case.judge, case.resume
+    judge = case.judge
+    resume = case.resume
     return await objection_to_followers(
         judge.chain, judge.accounts, resume.executions, resume.plan, case.execution.schedule
     )
 
 
 async def _check_upstream(case: _Case) -> Objection | None:
-    authorization, execution = Authorization(case.judge.chain, case.judge.accounts), case.execution
+    authorization = Authorization(case.judge.chain, case.judge.accounts)
+    execution = case.execution
     upstream = await authorization.find_unauthorized_upstream(execution.version.creator, execution.event)
     if upstream is None:
         return None
@@ -188,7 +195,8 @@ async def _check_upstream(case: _Case) -> Objection | None:
 
 
 async def _check_age(case: _Case) -> Objection | None:
-    execution, resume = case.execution, case.resume
+    execution = case.execution
+    resume = case.resume
     start = execution.start
     if case.judge.may_cancel:  # The start is only planned, and is mined in a later second.
         start = start._replace(time=start.time + 1)

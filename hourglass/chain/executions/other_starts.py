@@ -84,7 +84,8 @@ class ManualRuns:
         The objection is final once such an execution has a result, and temporary while it runs without one. Raises
         ChainError.
         """
-        payload, waiting = encode_event_payload(event), None
+        payload = encode_event_payload(event)
+        waiting = None
         for start in await self._search(chain, frozenset({version.creator, owner}), event_block):
             if start.payload != payload or start.block < event_block:
                 continue
@@ -111,10 +112,8 @@ class ManualRuns:
                 async for start in _list_starts(chain, search.unsettled, accounts)
                 if start.payload.startswith(EVENT_PAYLOAD_PREFIX)
             ]
-            search.starts, search.unsettled = (
-                [start for start in starts if start.block < unsettled],
-                unsettled,
-            )
+            search.starts = [start for start in starts if start.block < unsettled]
+            search.unsettled = unsettled
         return starts
 
 
@@ -159,10 +158,8 @@ async def _list_starts(
     """Yield the starts from a block on, of these initiators or of all."""
     topic = load_contract("WorkflowStateMachine").event_topic("WorkflowExecutionStarted")
     wanted = tuple(account.rjust(WORD_BYTES, b"\0") for account in sorted(initiators)) or None
-    read, head = (
-        partial(chain.logs_matching, chain.state_machine, (topic, None, None, wanted)),
-        await chain.head(),
-    )
+    read = partial(chain.logs_matching, chain.state_machine, (topic, None, None, wanted))
+    head = await chain.head()
     async for _, logs in read_in_ranges(read, first, head.number, size=sparse_search_range_size()):
         for log in logs:
             (payload,) = abi.decode(("bytes",), log.data)

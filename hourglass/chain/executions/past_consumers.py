@@ -74,7 +74,8 @@ class PastConsumers:
         """Return the consumers of those phases that have ever had one. Raises ChainError."""
         consumers = {}
         for phase, named in (await self.records.read_named_consumers(phases)).items():
-            accounts, registered_at = {named.account}, versions[phase[0]].registered_at
+            accounts = {named.account}
+            registered_at = versions[phase[0]].registered_at
             if named.account == ZERO_ADDRESS or named.named_at > registered_at + SETUP_S:
                 if (key := (phase, named.named_at)) not in self._replaced:
                     self._replaced[key] = await self._search(phase, registered_at, named.named_at)
@@ -83,7 +84,8 @@ class PastConsumers:
         return consumers
 
     async def _search(self, phase: VersionPhase, since: int, until: int) -> frozenset[Address]:
-        chain, head = self.chain, await self.chain.head()
+        chain = self.chain
+        head = await self.chain.head()
         first, last = [await first_block_since(chain, head, time) for time in (since, until + 1)]
         topic = load_contract("Deliveries").event_topic("ConsumerSet")
         topics = topic, phase[0], PhaseIndex(phase[1]).to_bytes(WORD_BYTES)

@@ -170,7 +170,9 @@ class ResumePlan:
 
     def list_ruled_out(self) -> list[PhaseIndex]:
         """Return the other phases that cannot run, because the kept results make their conditions false."""
-        definition, known, ruled_out = self.workflow.definition, self.known_results(), list[PhaseIndex]()
+        definition = self.workflow.definition
+        known = self.known_results()
+        ruled_out = list[PhaseIndex]()
         for index in _primaries_in_order(definition):
             phase = definition.phases[index]
             if index not in known and phase.options.skip_if_unmet and _decide(phase, known) is False:
@@ -195,7 +197,8 @@ class ResumePlan:
 
     def list_awaited_calls(self, source_chain_id: int) -> list[PastResult]:
         """Return the kept calls for whose delivery on the source chain a phase that runs may wait."""
-        definition, awaited = self.workflow.definition, set[PhaseIndex]()
+        definition = self.workflow.definition
+        awaited = set[PhaseIndex]()
         idle = {*self.known_results(), *self.list_ruled_out()}
         for index, phase in enumerate(definition.phases):
             if phase.trigger_condition and primary_of(definition, PhaseIndex(index)) not in idle:
@@ -222,7 +225,8 @@ def primary_name(definition: WorkflowDefinition, index: PhaseIndex) -> str:
 
 def list_ancestors(definition: WorkflowDefinition, index: PhaseIndex) -> set[PhaseIndex]:
     """Return the phases for which this one waits, at any depth. None of them is a fallback."""
-    ancestors, waiting = set[PhaseIndex](), [index]
+    ancestors = set[PhaseIndex]()
+    waiting = [index]
     while waiting:
         new = set(definition.phases[waiting.pop()].dependencies) - ancestors
         ancestors |= new
@@ -246,7 +250,8 @@ def plan_resume(
         undelivered: The results for the source chain whose calls are known to have expired undelivered.
         guard_resumed_at: The time at which the source chain's guard was last resumed, or 0.
     """
-    history, plan = list[_Outcome](), ResumePlan(workflow)
+    history = list[_Outcome]()
+    plan = ResumePlan(workflow)
     versions = [*(execution.workflow for execution in executions[1:]), workflow]
     for count, (execution, version) in enumerate(zip(executions, versions, strict=False), start=1):
         # An empty result stands for earlier calls only if that execution's own plan has kept them.
@@ -354,7 +359,8 @@ def _require_phases(
     acted: Iterable[tuple[_Outcome, PhaseIndex]], workflow: RegisteredWorkflow
 ) -> ResumePlan | Objection:
     """Keep the phases that have acted, and fix the outcomes of their ancestors."""
-    fixed, barred = dict[str, PastResult | None](), set[str]()
+    fixed = dict[str, PastResult | None]()
+    barred = set[str]()
     for outcome, acting in acted:
         definition = outcome.execution.workflow.definition
         for index in sorted({primary_of(definition, acting), *list_ancestors(definition, acting)}):
@@ -372,7 +378,8 @@ def _require_phases(
 
 def _check_new_version(plan: ResumePlan) -> Objection | None:
     """Object unless the retry's version is certain to reach every kept phase with the same earlier results."""
-    definition, known = plan.workflow.definition, plan.known_results()
+    definition = plan.workflow.definition
+    known = plan.known_results()
     indices = {phase.name: PhaseIndex(index) for index, phase in enumerate(definition.phases)}
     for name, result in plan.kept.items():
         subject = f"Phase {name!r} must keep its result of execution 0x{result.key[0].hex()}, but"
@@ -424,7 +431,8 @@ def _keep_ended_waits(
             continue
         wider = replace(wider, expired=plan.expired)
         if not _check_new_version(wider) and not _check_work_remains(history[-1], wider):
-            plan, acted = wider, fixed
+            plan = wider
+            acted = fixed
     return plan
 
 
@@ -444,7 +452,9 @@ def _ends_same_wait(result: PastResult, definition: WorkflowDefinition) -> bool:
 
 def _keep_completed(plan: ResumePlan, available: Mapping[str, PastResult]) -> ResumePlan:
     """Also keep each other result, unless a phase before it runs again."""
-    definition, kept, known = plan.workflow.definition, dict(plan.kept), plan.known_results()
+    definition = plan.workflow.definition
+    kept = dict(plan.kept)
+    known = plan.known_results()
     for index in _primaries_in_order(definition):
         phase = definition.phases[index]
         if index in known or not all(dependency in known for dependency in phase.dependencies):

@@ -154,10 +154,8 @@ class Resumes:
 
     async def find_sources(self, retry: ExecutionView, head: Block) -> Sequence[PastExecution] | Objection:
         """Return the executions from which a retry keeps results."""
-        executions, version = (
-            await find_retried(self.chain, retry.payload),
-            await fetch_execution_workflow(self.chain, retry.execution_id),
-        )
+        executions = await find_retried(self.chain, retry.payload)
+        version = await fetch_execution_workflow(self.chain, retry.execution_id)
         resume = await self._find_plan(executions[::-1], version, await self._read_start(retry), head)
         return resume if isinstance(resume, Objection) else resume.plan.list_sources()
 
@@ -187,10 +185,8 @@ class Resumes:
     ) -> Resume | Objection:
         if head.timestamp < start.time:
             raise ChainError(Reason.ENDPOINT_LAGS, "The endpoint's head block precedes the retry's start.")
-        executions, schedule = (
-            [await read_past_execution(self.chain, view) for view in views],
-            views[-1].initiator,
-        )
+        executions = [await read_past_execution(self.chain, view) for view in views]
+        schedule = views[-1].initiator
         for execution in executions:
             # Without a result it can also be restarted, and another schedule can retry its own executions too.
             if execution.view.initiator != schedule or not execution.results:
@@ -206,7 +202,8 @@ class Resumes:
         return plan if isinstance(plan, Objection) else Resume(plan, executions)
 
     async def _read_start(self, retry: ExecutionView) -> RetryStart:
-        event, schedule = decode_event_payload(retry.payload), retry.initiator
+        event = decode_event_payload(retry.payload)
+        schedule = retry.initiator
         starter = event and await self.accounts.event_starter(schedule, event)
         return RetryStart(retry.started_at, starter == await self.accounts.owner_of(schedule))
 
@@ -250,7 +247,9 @@ class Resumes:
         """Object if any consumer on the source chain, past or present, would reject a kept result's execution."""
         if not (sources := plan.list_sources()):
             return None
-        chain, own, policies = self.chain, plan.workflow.definition_hash, set[Address]()
+        chain = self.chain
+        own = plan.workflow.definition_hash
+        policies = set[Address]()
         if any(source.workflow.definition_hash != own for source in sources):
             for policy in {await read_policy(chain, account, head) for account in _list_accounts(consumers)}:
                 if policy is not None and await may_accept(
@@ -282,10 +281,8 @@ class Resumes:
 
 async def read_past_execution(chain: Chain, view: ExecutionView) -> PastExecution:
     """Read an execution's phases and results. Raises ChainError."""
-    workflow, phases = (
-        await fetch_execution_workflow(chain, view.execution_id),
-        await read_final_phases(chain, view),
-    )
+    workflow = await fetch_execution_workflow(chain, view.execution_id)
+    phases = await read_final_phases(chain, view)
     results = {}
     for index, phase in phases.items():
         if phase.status is PhaseStatus.COMPLETED:

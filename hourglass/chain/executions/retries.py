@@ -89,7 +89,8 @@ async def find_first_execution(
     chain: Chain, root: ExecutionView, event: StartingEvent, at: EventPosition
 ) -> ExecutionView:
     """Return the schedule's first execution with the payload of `root`, which may be a restart. Raises ChainError."""
-    read, head = started_logs_reader(chain, root.initiator, event), (await chain.head()).number
+    read = started_logs_reader(chain, root.initiator, event)
+    head = (await chain.head()).number
     async for _, logs in search_in_ranges(read, at.block, head):
         for log in logs:
             first = await chain.execution(ExecutionId(log.topics[2]))
@@ -103,7 +104,8 @@ async def was_start_paid(chain: Chain, execution: ExecutionView, event: Starting
 
     `event` is the one in the execution's payload. Raises ChainError.
     """
-    head, contract = await chain.head(), load_contract("EventSchedule")
+    head = await chain.head()
+    contract = load_contract("EventSchedule")
     first, last = [await first_block_since(chain, head, execution.started_at + later) for later in (0, 1)]
     for log in await started_logs_reader(chain, execution.initiator, event)(first, last):
         match contract.event(list(log.topics), log.data):
@@ -167,7 +169,8 @@ async def find_remotely_consumed(
 
 async def call_at_head(chain: Chain, address: Address, calls: Sequence[bytes]) -> list[bytes]:
     """Call one contract's views at the head block, in as few requests as possible. Raises ChainError."""
-    head, outcomes = await chain.head(), list[CallOutcome | None]()
+    head = await chain.head()
+    outcomes = list[CallOutcome | None]()
     while rest := calls[len(outcomes) :]:
         outcomes += await chain.call_batch([(address, call) for call in rest], head)
     answers = [
@@ -206,7 +209,8 @@ async def find_repetition(chain: Chain, execution: ExecutionView, index: PhaseIn
     if not counted:
         return None
     definition = (await fetch_execution_workflow(chain, execution.execution_id)).definition
-    names, completed = [phase.name for phase in definition.phases], await _list_completions(chain, execution)
+    names = [phase.name for phase in definition.phases]
+    completed = await _list_completions(chain, execution)
     own = [result for result in completed if result.name == names[index]]
     if any(result.name == names[index] or not _list_unrepeated([result], own) for result in counted):
         return Repetition.SAME

@@ -8,7 +8,8 @@ from hourglass.workflow.starting_event import decode_event_payload
 
 async def may_get_successor(chain: Chain, accounts: Accounts | None, execution: ExecutionView) -> bool:
     """Return True if a schedule has started the execution for an event, and has run ever since. Raises ChainError."""
-    schedule, claimed = execution.initiator, decode_event_payload(execution.payload)
+    schedule = execution.initiator
+    claimed = decode_event_payload(execution.payload)
     if accounts is None or claimed is None or await accounts.owner_of(schedule) == schedule:
         return False
     since = await chain.schedule_start_block(schedule, await chain.head())

@@ -60,7 +60,8 @@ class VaultCovers:
         # The execution may have paid a vault that was replaced before this process started.
         numbered = await read_numbered_vaults(self.chain)
         replaced = {address: await self._open(address) for address in numbered if address not in self._vaults}
-        self._vaults, self._knows_replaced = replaced | self._vaults, True
+        self._vaults = replaced | self._vaults
+        self._knows_replaced = True
         return await self.cover(execution) if replaced else None
 
     async def _open(self, address: Address) -> VaultReader | None:

@@ -154,7 +154,8 @@ class GasDeposits:
         """Return why a covered feed's reserve could not pay for a halt of these keys in a gas spike, or ""."""
         if not (await self.target(sponsor, feed)).max_gas or not await can_have_reserve(self.chain, feed):
             return ""
-        chain_id, reserve = self.chain.chain_id, await self.reserve(sponsor, feed)
+        chain_id = self.chain.chain_id
+        reserve = await self.reserve(sponsor, feed)
         cap_wei = plausible_cap_wei(chain_id, (await self.account(sponsor)).max_gas_price)
         problem = describe_low_reserve(f"{feed} on chain {chain_id}", reserve, keys, cap_wei)
         remedy = f"Deposit more, and publish again or run `hourglass gas cover {feed} --reserve ETHER"

@@ -90,7 +90,8 @@ def spike_base_fee_wei(max_gas_price: int) -> int:
 
 def halt_cost_wei(key_count: int, max_gas_price: int) -> int:
     """Return what a reserve must hold for aggregators to halt all of a feed's keys in a spike."""
-    gas, base_fee = HALT_GAS + KEY_GAS * max(0, key_count - 1), spike_base_fee_wei(max_gas_price)
+    gas = HALT_GAS + KEY_GAS * max(0, key_count - 1)
+    base_fee = spike_base_fee_wei(max_gas_price)
     return gas * (base_fee + refunded_tip(base_fee)) * (100 + COST_MARGIN_PERCENT) // 100
 
 
@@ -105,7 +106,8 @@ def describe_low_reserve(
     """Return a warning if the reserve for `subject` could not pay for a halt in a gas spike, or ""."""
     if not reserve.is_low(keys, max_gas_price):
         return ""
-    holds, needed_wei = _format_ether(reserve.left), halt_cost_wei(len(keys), max_gas_price)
+    holds = _format_ether(reserve.left)
+    needed_wei = halt_cost_wei(len(keys), max_gas_price)
     if reserve.left >= needed_wei and keys <= reserve.keys:
         holds = f"{_format_ether(reserve.allowance(1))} for any one key"
         needed_wei = halt_cost_wei(1, max_gas_price)

@@ -22,7 +22,8 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
 )
 
-DAY_S, HOUR_S = 86_400, 3_600
+DAY_S = 86_400
+HOUR_S = 3_600
 PAYOUT_DAYS, PUBLIC_DAYS = 7, 35
 """The days from a pool's first earnings until an aggregator, and until anyone, may pay it."""
 PAGE_DEPTH = 6
@@ -159,7 +160,8 @@ class Pools:
         """Build a call that pays the page from the table index `first`. `missed_bps` is keyed by table index."""
         indices = range(first, min(first + PAGE_SIZE, len(members.operators)))
         missed = [(missed_bps or {}).get(index, 0) for index in indices]
-        infos, proof = [], b""
+        infos = []
+        proof = b""
         if isinstance(members, OperatorTable):
             entries = (members.operators[index].info for index in indices)
             infos = [((info.pubkey.x, info.pubkey.y), info.weights) for info in entries]

@@ -108,7 +108,8 @@ async def find_installed_vaults(
     chain: Chain, first: BlockNumber, last: BlockNumber
 ) -> dict[Address, BlockNumber]:
     """Return the vaults of any kind that the state machine switched to in these blocks, each with its first block."""
-    machine, installed_at = load_contract("WorkflowStateMachine"), dict[Address, BlockNumber]()
+    machine = load_contract("WorkflowStateMachine")
+    installed_at = dict[Address, BlockNumber]()
     for event in await read_events(chain, chain.state_machine, machine, "FeeVaultSet", first, last):
         if (address := event.fields["feeVault"]) != ZERO_ADDRESS:
             installed_at.setdefault(address, event.block)

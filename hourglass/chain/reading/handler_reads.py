@@ -49,7 +49,8 @@ class HandlerReads:
         _, count = call_batches.encode_calls(calls)
         if count == 0:
             return [None]
-        selector, (halved_selector, size, until) = calls[0][1][:SELECTOR_BYTES], self._halved
+        selector = calls[0][1][:SELECTOR_BYTES]
+        (halved_selector, size, until) = self._halved
         if selector == halved_selector and loop_time() < until:
             count = min(count, size)
         calls = calls[:count]

@@ -50,7 +50,8 @@ class ScanStore:
 
     def load(self, key: str, first: int = 0, last: int = 0) -> list[tuple[int, int, Any]]:
         """Return the first block, the last block and the value of each intact row that overlaps a range."""
-        rows, select = [], "SELECT value FROM scans WHERE key = ? AND last >= ? AND first <= ?"
+        rows = []
+        select = "SELECT value FROM scans WHERE key = ? AND last >= ? AND first <= ?"
         for (packed,) in self._execute(select, key, first, last):
             with suppress(zlib.error, TypeError, ValueError):
                 rows.append(tuple(json.loads(zlib.decompress(packed))))
@@ -126,11 +127,14 @@ class ScanCache:
 
     def __init__(self, config: "ConnectionConfig") -> None:
         sources = config.quorum, config.rpc_url, config.fallback_rpc_urls
-        self._name, self._store = keccak(repr(sources).encode())[:16].hex(), ScanStore()
+        self._name = keccak(repr(sources).encode())[:16].hex()
+        self._store = ScanStore()
         self._contracts = [getattr(config, name, None) for name in SHARED_CONTRACTS]
         self.head: Block | None = None
         self._checked_head: Block | None = None
-        self._epoch, self._depth, self._settled = "", 0, -1
+        self._epoch = ""
+        self._depth = 0
+        self._settled = -1
         self._url, self._limit, self._measured_at = "", 0, 0.0
         """The active endpoint and its limit."""
 
@@ -165,7 +169,9 @@ class ScanCache:
 
     async def request(self, reader: _EventReader, query: dict[str, Any]) -> Any:
         """Return the result of `eth_getLogs`. Raises ChainError."""
-        address, head, reading = query.get("address", str(ZERO_ADDRESS)), self.head, current_reading.get()
+        address = query.get("address", str(ZERO_ADDRESS))
+        head = self.head
+        reading = current_reading.get()
         first, last = (int(query.get(end, "0x0"), 16) for end in ("fromBlock", "toBlock"))
         is_probe = address == str(ZERO_ADDRESS) or (first == last and query.get("topics") == [])
         if head is None or is_probe or "blockHash" in query:
@@ -188,10 +194,14 @@ class ScanCache:
         return [log for log in logs if not is_shared or _matches(log, wanted, query.get("topics", ()))]
 
     async def _scan(self, reader: _EventReader, query: dict[str, Any], first: int, last: int) -> list[Any]:
-        url, key = self._url, self._key(f"{self._epoch} {query}")
-        unsettled, settled = (current_reading.get() or Reading()).scans.setdefault(key, []), self._settled
+        url = self._url
+        key = self._key(f"{self._epoch} {query}")
+        unsettled = (current_reading.get() or Reading()).scans.setdefault(key, [])
+        settled = self._settled
         rows = self._store.load(key, first, last) + [row for row in unsettled if row[0] <= last]
-        parts, gaps, start = [], [], first
+        parts = []
+        gaps = []
+        start = first
         for low, high, logs in (*sorted(rows, key=lambda row: row[0]), (last + 1, last + 1, [])):
             if start < low:
                 gaps.append((start, low - 1))
@@ -222,7 +232,8 @@ class ScanCache:
         self._epoch, self._settled, self._checked_head = str(anchor[2]), settled.number, head
 
     async def _fetch(self, reader: _EventReader, query: dict[str, Any], first: int, last: int) -> Any:
-        blocks, reading = last - first + 1, current_reading.get()
+        blocks = last - first + 1
+        reading = current_reading.get()
         if 0 < self._limit < blocks and 0 <= time.time() - self._measured_at < LIMIT_TTL_S:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"The range exceeds {self._limit:,} blocks.")
         if reading and self.narrow_range:
@@ -255,7 +266,10 @@ def _is_from(url: str) -> bool:
 
 async def _measure_limit(reader: _EventReader, url: str, refused: int, head: int) -> int:
     """Return the endpoint's limit, or 0 if it refused for another cause or a fallback serves more."""
-    low, high, blocks, answering = 0, refused + 1, refused, {url}
+    low = 0
+    high = refused + 1
+    blocks = refused
+    answering = {url}
     # The probes match no log, and omit the latest blocks, which a lagging backend refuses.
     last = min(head, max(refused, head - SETTLED_SPAN.min_blocks))
 

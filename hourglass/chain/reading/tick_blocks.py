@@ -23,7 +23,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 from hourglass.workflow.streams.tick_depth import is_early_tick, read_time
 
-MAX_HEADERS, MAX_STARTS = 1_024, 4_096
+MAX_HEADERS = 1_024
+MAX_STARTS = 4_096
 FRESH_S = 0.5
 """Seconds for which a header counts as canonical, so that ticks that are due together share one request."""
 
@@ -45,7 +46,8 @@ class _Headers:
     """Recent headers by number. An old entry only guides a search, because a reorg may have replaced it."""
 
     def __init__(self, chain: HeaderSource) -> None:
-        self._chain, self._reads = chain, CoalescedReads[int, Block]()
+        self._chain = chain
+        self._reads = CoalescedReads[int, Block]()
         self.known = BoundedCache[int, tuple[Block, float]](MAX_HEADERS)
 
     async def block(self, number: int, max_age_s: float = float("inf")) -> Block:

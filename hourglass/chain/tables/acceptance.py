@@ -75,7 +75,8 @@ class TableChecker:
         self, chain: "EvmChain", table: TableId, verifier: Address | None = None, guard: Address | None = None
     ) -> TableFacts | None:
         """Implement `TableCheck`. Without `verifier`, reads the state machine's verifier and limits."""
-        now, known = asyncio.get_running_loop().time(), self._known.get(table)
+        now = asyncio.get_running_loop().time()
+        known = self._known.get(table)
         if known is None or await _is_outdated(chain, table, known, now):
             if (known := await _look_up(chain, table, verifier, now)) is None:
                 return None
@@ -106,7 +107,8 @@ async def _is_outdated(chain: "EvmChain", table: TableId, known: _Known, now: fl
 
 async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, now: float) -> _Known | None:
     """Read the facts that rarely change, except with a new table."""
-    receiver, contract = None, load_contract("OperatorTable")
+    receiver = None
+    contract = load_contract("OperatorTable")
     if verifier is None:
         verifier, latest, _ = await latest_table_info(chain, table.operator_set)
         receiver = TableLimits(max_age_s=await max_table_age(chain) or 0)

@@ -118,7 +118,8 @@ class TableCopies:
     def save(self, table: OperatorTable) -> None:
         """Cache a verified table if the cache is writable. A torn file only fails its verification."""
         try:
-            file, data = self._file(table.operator_set, table.reference_timestamp), encode_copy(table)
+            file = self._file(table.operator_set, table.reference_timestamp)
+            data = encode_copy(table)
             if file.exists() and file.read_bytes() == data:
                 return
             file.parent.mkdir(parents=True, exist_ok=True)

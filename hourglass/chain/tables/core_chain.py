@@ -137,7 +137,8 @@ async def configured_table_reader(
 
 def _holds_stake(chain_id: ChainId, config: EigenLayerConfig) -> bool:
     """Return True if the settings alone show that the core contracts are on this chain."""
-    known, registrar = CORE_CONTRACTS.get(chain_id), config.key_registrar
+    known = CORE_CONTRACTS.get(chain_id)
+    registrar = config.key_registrar
     return known is not None and (registrar is None or Address.parse(registrar) == known.key_registrar)
 
 

@@ -334,7 +334,8 @@ def open_table_reader(config: EigenLayerConfig, chain_id: ChainId, ask_core: Cal
     `chain_id` is the chain that holds the stake. Raises ConfigError(INVALID_CONFIG) if the addresses are unknown.
     """
     known = CORE_CONTRACTS.get(chain_id)
-    registrar, registry = config.key_registrar, config.cross_chain_registry
+    registrar = config.key_registrar
+    registry = config.cross_chain_registry
     if known is None and (registrar is None or registry is None):
         detail = (
             f"EigenLayer's addresses on chain {chain_id} are unknown. "

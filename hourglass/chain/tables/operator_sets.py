@@ -146,7 +146,8 @@ async def table_limits(chain: "EvmChain", operator_set: OperatorSetId) -> "Opera
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
     verifier, newest, _ = await latest_table_info(chain, operator_set)
-    contract, staleness_s = load_contract("OperatorTable"), 0
+    contract = load_contract("OperatorTable")
+    staleness_s = 0
     if newest:
         (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
     is_own = await chain.has_own_tables()

@@ -104,7 +104,8 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
     async def cached_non_signers(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
         """Return the indices of the certificate's non-signers that the verifier has already cached."""
         operator_set, verifier = await self._find_task_verifier(task_hash)
-        abi, at = load_contract(VERIFIER), certificate.reference_timestamp
+        abi = load_contract(VERIFIER)
+        at = certificate.reference_timestamp
         non_signers = sorted(certificate.non_signer_indices)
         results = await gather_or_cancel(
             self.chain.view(abi, verifier, "isNonsignerCached", operator_set, at, index)

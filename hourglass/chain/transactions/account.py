@@ -93,7 +93,8 @@ def _read_private_key(file: Path, password: Callable[[], str]) -> bytes:
     text = decode_secret_text(file, read_key_file(file))
     if not text.startswith("{"):
         return _parse_hex_key(file, text)
-    keystore, passphrase = text.encode("utf-8"), password()
+    keystore = text.encode("utf-8")
+    passphrase = password()
     try:
         with warn_if_slow(file):
             return read_ethereum_keystore(keystore, passphrase)

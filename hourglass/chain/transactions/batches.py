@@ -42,7 +42,8 @@ def gas_limits_with_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) 
     `even_limit` is each call's share if the gas is split equally. A call needs extra gas if it is the first to list an
     operator as a non-signer, because the verifier then stores that operator.
     """
-    proven, new_proofs = set[object](), []
+    proven = set[object]()
+    new_proofs = []
     for certificate in (call.certificate for call in calls):
         before = len(proven)
         if isinstance(certificate, Certificate):
@@ -81,7 +82,8 @@ def build_batch(
             # Stop here: later calls were simulated after this one, and may depend on its result or its cached
             # non-signers.
             break
-        gas, floor_gas = gas + added_gas, floor_gas + added_floor_gas
+        gas = gas + added_gas
+        floor_gas = floor_gas + added_floor_gas
         included.append(index)
     if len(included) < 2:
         return None
@@ -128,7 +130,8 @@ def _submission_events(events: Sequence[LoggedEvent], number: int) -> tuple[Logg
 def _proportional_share(total: int, batch: Batch, index: int) -> int:
     """Return one call's share of a total, in proportion to its gas limit. The shares sum exactly to the total."""
     limits = batch.gas_limits
-    before, whole = sum(limits[:index]), sum(limits)
+    before = sum(limits[:index])
+    whole = sum(limits)
     return total * (before + limits[index]) // whole - total * before // whole
 
 

@@ -114,7 +114,8 @@ class Broadcaster:
         """
         if self.nonces.is_private and tracked.nonce == self.nonces.mined:
             self._abandon_if_never_included(tracked)
-        call, gas = tracked.call, await self._estimate_resend_gas(tracked)
+        call = tracked.call
+        gas = await self._estimate_resend_gas(tracked)
         if gas is None:
             return
         quote = await self.chain.fees()
@@ -134,7 +135,8 @@ class Broadcaster:
             await self._send(tracked, None, last.plan)
             return
         is_urgent = tracked.nonce <= self.nonces.urgent_nonce(loop_time())
-        previous_plan, max_fee = tracked.last_plan, self.spending.fee_cap_wei(is_urgent)
+        previous_plan = tracked.last_plan
+        max_fee = self.spending.fee_cap_wei(is_urgent)
         raise_fees = outbid_fees if tracked.is_outbid else bump_fees
         fee_plan = (
             raise_fees(previous_plan, gas, quote, max_fee)
@@ -260,7 +262,9 @@ class Broadcaster:
         if known is None:
             tracked.transactions.append(transaction)
             tracked.since = loop_time()
-        previous_plan, tracked.last_plan, tracked.is_outbid = tracked.last_plan, fee_plan, False
+        previous_plan = tracked.last_plan
+        tracked.last_plan = fee_plan
+        tracked.is_outbid = False
         try:
             tx_hash = await self._sign_and_send(call, fee_plan)
         except ChainError as error:

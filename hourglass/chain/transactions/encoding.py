@@ -12,7 +12,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, D
 
 DYNAMIC_FEE = b"\x02"
 """The transaction type of EIP-1559."""
-STRING, LIST = 0x80, 0xC0
+STRING = 0x80
+LIST = 0xC0
 MAX_SHORT_LENGTH = 55
 """Maximum payload length that RLP encodes in the first byte."""
 Item: TypeAlias = "int | bytes | tuple[Item, ...]"

@@ -223,7 +223,8 @@ class NonceTracker:
         if max(ours, pending) - mined > MAX_PENDING_NONCES:
             return False
         # Behind a load balancer, the node that returned `pending` may be a block behind.
-        self.mined, self.pending = mined, max(mined, pending)
+        self.mined = mined
+        self.pending = max(mined, pending)
         if self._startup_nonce is None:
             self._startup_nonce = pending
         return True
@@ -232,7 +233,8 @@ class NonceTracker:
         """Forget all transactions, and wait for those in the mempool as after a restart."""
         for records in (self.open, self._mined, self._mined_purposes, self._deferred):
             records.clear()
-        self._startup_nonce, self.mined = None, 0
+        self._startup_nonce = None
+        self.mined = 0
 
     @property
     def nonce_after_previous_run(self) -> int:
@@ -295,7 +297,8 @@ class NonceTracker:
         self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt, now: float
     ) -> None:
         """Record that one of the nonce's transactions was mined."""
-        tracked.outcome, tracked.mined_at = NonceMined(transaction, receipt), now
+        tracked.outcome = NonceMined(transaction, receipt)
+        tracked.mined_at = now
         self.open.pop(tracked.nonce, None)
         if tracked.nonce in self._mined:
             self._forget_mined(tracked.nonce)
@@ -400,7 +403,8 @@ class NonceTracker:
         """
         self._track_unmined(awaited_below, now)
         awaited = max((entry.nonce + 1 for entry in self.open.values() if entry.waiters), default=0)
-        awaited, urgent = max(awaited, awaited_below), self.urgent_nonce(now)
+        awaited = max(awaited, awaited_below)
+        urgent = self.urgent_nonce(now)
         actions = (
             (self.open[nonce], self._required_action(self.open[nonce], now, awaited, urgent))
             for nonce in sorted(self.open)
@@ -414,8 +418,11 @@ class NonceTracker:
         """
         for nonce in [nonce for nonce in self._mined if nonce >= self.mined]:
             tracked = self._forget_mined(nonce)
-            tracked.outcome, tracked.since, tracked.used_since = None, now, None
-            self.open[nonce], tracked.next_since = tracked, None
+            tracked.outcome = None
+            tracked.since = now
+            tracked.used_since = None
+            self.open[nonce] = tracked
+            tracked.next_since = None
         for nonce in range(self.mined, max(until, self.open_nonce_limit)):
             if nonce not in self.open:
                 self.open[nonce] = TrackedNonce(nonce, None, now)

@@ -71,7 +71,8 @@ class TransactionSubmitter:
         from hourglass.chain.calls import FeeQuote
 
         if (head := self.calls.followed.head) is not None:
-            base, advised = head.base_fee_wei, await self._priority_fee()
+            base = head.base_fee_wei
+            advised = await self._priority_fee()
         else:
             header = self.calls.request_decoded(_base_fee, "eth_getBlockByNumber", "latest", False)
             base, advised = await asyncio.gather(header, self._priority_fee())
@@ -108,7 +109,8 @@ class TransactionSubmitter:
             )
         except SignerError as error:
             raise ChainError(error.reason, error.detail) from error
-        tx_hash, target = TxHash(keccak(raw)), replace(self.calls, rpc=self.sending or self.calls.rpc)
+        tx_hash = TxHash(keccak(raw))
+        target = replace(self.calls, rpc=self.sending or self.calls.rpc)
         try:
             await self._verify_sending()
             await target.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
@@ -221,7 +223,8 @@ class TransactionSubmitter:
 
 
 def _list_calls(trace: dict[str, Any]) -> list[tuple[Address, bytes]]:
-    frames, calls = [trace], []
+    frames = [trace]
+    calls = []
     for frame in frames:
         if "error" not in frame and "to" in frame:
             calls.append((Address.parse(frame["to"]), parse_hex_bytes(frame["input"])))

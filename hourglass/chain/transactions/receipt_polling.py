@@ -15,7 +15,8 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 RECEIPT_POLL_S = 0.004
-RECEIPT_POLL_GROWTH, SLOT_MARGIN_S = 1.5, 0.1
+RECEIPT_POLL_GROWTH = 1.5
+SLOT_MARGIN_S = 0.1
 
 log = Logger()
 
@@ -42,7 +43,8 @@ class TransactionMonitor:
 
     async def _poll_until_outcome(self, tracked: TrackedNonce) -> None:
         nonces = self.broadcaster.nonces
-        followed, unmined_at = (self.broadcaster.chain.head_notifier or HeadNotifier()).followed, None
+        followed = (self.broadcaster.chain.head_notifier or HeadNotifier()).followed
+        unmined_at = None
         # Most transactions take about as long as the previous one, so polling much earlier wastes requests.
         delay = max(RECEIPT_POLL_S, min(self._mining_s, nonces.poll_interval_s) / 4)
         if delay > RECEIPT_POLL_S:
@@ -72,7 +74,8 @@ class TransactionMonitor:
 
     async def wait_for_previous_run_transactions(self) -> None:
         """Wait until all pending transactions of a previous run are mined or cancelled."""
-        nonces, account = self.broadcaster.nonces, self.broadcaster.account
+        nonces = self.broadcaster.nonces
+        account = self.broadcaster.account
         log.info("transactions of an earlier run are under way", account=str(account.address))
         while nonces.nonce_after_previous_run:
             await self.check_nonces(nonces.nonce_after_previous_run)
@@ -101,7 +104,8 @@ class TransactionMonitor:
 
         Raises ChainError if the request fails or they are implausible.
         """
-        chain, address = self.broadcaster.chain, self.broadcaster.account.address
+        chain = self.broadcaster.chain
+        address = self.broadcaster.account.address
         mined, pending = await asyncio.gather(chain.mined_nonce(address), chain.next_nonce(address))
         if not self.broadcaster.nonces.record_account_nonces(mined, pending, loop_time()):
             detail = (

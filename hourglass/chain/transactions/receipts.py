@@ -53,7 +53,8 @@ def decode_receipt(machine: Contract, address: Address, raw_receipt: dict[str, A
 
 def _decode_reverted_call(machine: Contract, log: dict[str, Any]) -> RevertedCall:
     _, event_fields = decode_log(machine, log) or ("", {})
-    index, data = event_fields["index"], event_fields["reason"]
+    index = event_fields["index"]
+    data = event_fields["reason"]
     name, fields = machine.decode_error(data)
     if not name:
         return RevertedCall(
@@ -68,7 +69,9 @@ def _start_paid_wei(receipt: dict[str, Any]) -> int | None:
     """Return what the called schedule or renewal account paid for gas: its spending, less any fee that it sent."""
     if not receipt.get("to"):
         return None
-    account, spent_wei, fee_wei = Address.parse(receipt["to"]), None, 0
+    account = Address.parse(receipt["to"])
+    spent_wei = None
+    fee_wei = 0
     for log in receipt["logs"]:
         if (contract := START_EVENTS.get(next(iter(log["topics"]), ""))) is None:
             continue

@@ -31,7 +31,8 @@ class RollingBudget:
         if len(self._latest) > MAX_NONCES:
             at, cost = self._latest.pop(next(iter(self._latest)))
             if self._earlier and at < self._earlier[-1][0] + MINUTE_S:
-                at, cost = self._earlier[-1][0], cost + self._earlier.pop()[1]
+                at = self._earlier[-1][0]
+                cost = cost + self._earlier.pop()[1]
             self._earlier.append((at, cost))
 
     def can_afford(self, wei: int, reserved_wei: int, now: float, percent: int = 100) -> bool:

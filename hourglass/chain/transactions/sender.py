@@ -301,7 +301,8 @@ class TransactionSender:
             )
             if isinstance(shared, ChainError) and shared.reason in SPENDING_LIMIT_REASONS:
                 # The batch exceeds a spending limit, but individual calls may not.
-                batch, simulated = None, [await self._simulate(call) for call in calls]
+                batch = None
+                simulated = [await self._simulate(call) for call in calls]
         return [
             shared
             if batch is not None and includes_call(batch, call)

@@ -38,7 +38,8 @@ class Shortfalls:
             return
         if (paid_wei := promise.find_underpayment(receipt)) is None:
             return
-        now, lost_wei = loop_time(), receipt.cost_wei - paid_wei
+        now = loop_time()
+        lost_wei = receipt.cost_wei - paid_wei
         if (payer := promise.payer) is not None:
             self._by_payer.setdefault(payer, RollingBudget(limit_wei)).spend(nonce, lost_wei, now)
             self._by_payer = {account: lost for account, lost in self._by_payer.items() if lost.used_wei(now)}

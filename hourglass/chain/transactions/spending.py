@@ -163,7 +163,8 @@ class SpendingLimits:
 
     def _fits_overdraft(self, sponsor: Address, more_wei: int, reserved_wei: int, own_wei: int) -> bool:
         """`own_wei` is the part of `reserved_wei` that the sponsor's own calls tie up."""
-        now, shared = loop_time(), self.third_party_budget
+        now = loop_time()
+        shared = self.third_party_budget
         losses = self._sponsor_losses.get(sponsor, RollingBudget(shared.limit_wei))
         fits_share = losses.can_afford(more_wei, own_wei, now, SPONSOR_OVERDRAFT_PERCENT)
         return fits_share and shared.can_afford(more_wei, reserved_wei, now, 100 + OVERDRAFT_PERCENT)
@@ -196,6 +197,7 @@ class SpendingLimits:
             tracked.is_counted = True
 
     def _record_sponsor_loss(self, sponsor: Address, nonce: int, wei: int) -> None:
-        now, losses = loop_time(), self._sponsor_losses
+        now = loop_time()
+        losses = self._sponsor_losses
         losses.setdefault(sponsor, RollingBudget(self.third_party_budget.limit_wei)).spend(nonce, wei, now)
         self._sponsor_losses = {account: lost for account, lost in losses.items() if lost.used_wei(now) > 0}

@@ -154,7 +154,8 @@ class Web3SignerAccount:
                 ) as response,
             ):
                 body = await read_body(response, MAX_RESPONSE_BYTES)
-                status, is_json = response.status, "json" in response.content_type
+                status = response.status
+                is_json = "json" in response.content_type
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             raise self._signer_error(Reason.SIGNER_UNREACHABLE, type(error).__name__) from error
         if body is None:

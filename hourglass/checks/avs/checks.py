@@ -63,7 +63,8 @@ async def run_checks(
             ("tables", "", _check_transporter(deployment)),
         ]
         for entry in deployment.config.operator_sets:
-            stake, about = StakeChecks(deployment, source, entry, value_at_risk), f"operator set {entry.id}"
+            stake = StakeChecks(deployment, source, entry, value_at_risk)
+            about = f"operator set {entry.id}"
             checks += [
                 ("minimum stake", about, stake.check_minimum()),
                 ("tables", about, stake.check_calculator()),

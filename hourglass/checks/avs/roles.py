@@ -90,11 +90,13 @@ async def _control_of_safe(site: AvsSite, safe: Address, threshold: int, depth: 
 
 
 async def _control_of_timelock(site: AvsSite, timelock: Timelock, depth: int) -> Control:
-    delay_s, grants = await timelock.delay_s(), await site.timelock_grants(timelock.address)
+    delay_s = await timelock.delay_s()
+    grants = await site.timelock_grants(timelock.address)
     name = f"a timelock with a delay of {delay_s:,} s" if delay_s else "a timelock without a delay"
     if grants.since is None:
         return Control(Strength.UNKNOWN, f"{name}, whose proposers the endpoint's logs do not show")
-    powers, ways = {grants.admin_role: "admin", OWNER_ROLES["proposer"]: "proposer"}, []
+    powers = {grants.admin_role: "admin", OWNER_ROLES["proposer"]: "proposer"}
+    ways = []
     for role, account in grants.pairs:
         if (
             role in powers
@@ -144,7 +146,9 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
     """Grade the AVS's admins and appointees in EigenLayer, and each set's slasher and table owner."""
     if not deployment.config.operator_sets:
         return
-    site, avs, holders = deployment.stake, deployment.avs, []
+    site = deployment.stake
+    avs = deployment.avs
+    holders = []
     controller = site.eigenlayer("permission_controller")
     for function, role in (("getAdmins", "AVS admin"), ("getPendingAdmins", "invited AVS admin")):
         holders += [
@@ -174,7 +178,9 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
 
 
 async def _appointees(deployment: AvsDeployment) -> list[Address]:
-    site, avs, found = deployment.stake, deployment.avs, []
+    site = deployment.stake
+    avs = deployment.avs
+    found = []
     controller = site.eigenlayer("permission_controller")
     topics = (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0"))
     for log in await site.history.logs_since(await deployment.first_block(), controller, topics):
@@ -229,7 +235,8 @@ async def check_delays(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
 async def check_slashing(deployment: AvsDeployment, key: OperatorSetId) -> AsyncIterator[CheckResult]:
     """Check that every slash waits for an independent veto, now and under a pending slasher."""
     for exposure in await read_exposures(deployment.slashing_scope, key):
-        seen, powers = f"The set's stake: {exposure.describe()}", exposure.powers
+        seen = f"The set's stake: {exposure.describe()}"
+        powers = exposure.powers
         if exposure.unchecked_accounts or powers is None or not powers.vetoers:
             # With a recipient, slashing honest operators pays.
             yield (fails if exposure.recipient else warns)(seen, advice=SLASHING_ADVICE)
@@ -263,7 +270,8 @@ async def _share_signer(site: AvsSite, *accounts: Address) -> bool:
 
 def find_obstacle(exposure: Exposure, strategies: Sequence[Address], table_age_s: int) -> str | None:
     """Return the reason why the signers of a false result would lose nothing, or None if they can be slashed."""
-    powers, terms = exposure.powers, exposure.terms
+    powers = exposure.powers
+    terms = exposure.terms
     if powers is None or terms is None or not powers.arbiters:
         return "no arbiter can rule that a result was false"
     if dropped := [strategy for strategy in terms.strategies if strategy not in strategies]:
@@ -322,7 +330,8 @@ async def _has_result_consumer(
     deployment: AvsDeployment, workflow: RegisteredWorkflow, index: PhaseIndex
 ) -> bool:
     """Return True if the phase's consumer on any chain accepts results. Anyone can deliver a stream's result to it."""
-    source, place = deployment.source, (workflow.workflow_id, index)
+    source = deployment.source
+    place = (workflow.workflow_id, index)
     asked: list[tuple[AvsSite, str, tuple[object, ...]]] = [(source, "Deliveries", place)]
     asked += [
         (deployment.sites[chain.chain_id], "Reports", (*place, chain.chain_id))

@@ -188,7 +188,8 @@ class StakeChecks:
 
     async def check_tables(self) -> AsyncIterator[CheckResult]:
         """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""
-        source, next_staleness_s = self.deployment.source, await self._staleness_s()
+        source = self.deployment.source
+        next_staleness_s = await self._staleness_s()
         # An AVS hands every set's tables over, because feeds can trust any of its sets.
         for site in (source, *(self.deployment.destinations if self._has_own_tables else self.destinations)):
             verifier = site.verifier(self.entry.curve)
@@ -273,7 +274,8 @@ class StakeChecks:
         )
         # The weaker slasher counts, because a pending one can take effect before a ruling's veto window ends.
         exposures = await read_exposures(self.deployment.slashing_scope, self.key)
-        latest, age_s = await read_latest_workflows(self.source, self._history), await self._staleness_s()
+        latest = await read_latest_workflows(self.source, self._history)
+        age_s = await self._staleness_s()
         obstacles = [find_obstacle(exposure, strategies, age_s) for exposure in exposures]
         obstacle = next(filter(None, obstacles), None) or await find_free_forgery(
             self.deployment, self.key, latest
@@ -331,7 +333,8 @@ class StakeChecks:
         staked = [table for table in earlier.values() if table and any(table.total_weights[:1])]
         usable = [table for table in staked if table.total_weights[0] >= least]
         too_small = [table for table in staked if table.total_weights[0] < least]
-        latest, remark = (await operator_set_state(self.source, self.key)).table, ""
+        latest = (await operator_set_state(self.source, self.key)).table
+        remark = ""
         if latest and any(table.total_weights < latest.total_weights for table in usable):
             remark = " An earlier table with less stake counts until it expires."
         if has_unreadable := None in earlier.values():
@@ -403,8 +406,10 @@ def _grade_starts(uses: Iterable[Use], latest: TableFacts, max_age_s: int) -> It
 
 def grade_expiry(where: str, latest: TableFacts, next_staleness_s: int, own_limit_s: int) -> CheckResult:
     """Grade a table by the verifier's current and next limit, and by the limit of the AVS's own contract."""
-    limits, advice = TableLimits(max_age_s=own_limit_s), "Set `max_staleness_s` and `max_table_age_s`."
-    problem, expiry = grade_table(latest, limits), judge_table(latest, limits).valid_until
+    limits = TableLimits(max_age_s=own_limit_s)
+    advice = "Set `max_staleness_s` and `max_table_age_s`."
+    problem = grade_table(latest, limits)
+    expiry = judge_table(latest, limits).valid_until
     # The caller reports too little stake, with the AVS file's minimum.
     if problem is not None and problem.reason is not Reason.REQUIRED_STAKE_NOT_MET and expiry is not None:
         return replace(problem, seen=f"{where.capitalize()}: {problem.seen}")
@@ -419,7 +424,8 @@ def grade_expiry(where: str, latest: TableFacts, next_staleness_s: int, own_limi
 
 def grade_concentration(weights: Sequence[int], thresholds: Sequence[int]) -> CheckResult:
     """Grade the largest weight. Like the verifier, this rounds the required stake down."""
-    largest, total = max(weights), sum(weights)
+    largest = max(weights)
+    total = sum(weights)
     seen = f"The largest of {len(weights)} operators has {largest / max(total, 1):.1%} of the stake"
     if largest >= total * min(thresholds) // BASIS_POINTS:
         return fails(f"{seen}, and can sign any result alone.", advice=MORE_STAKE_ADVICE)
@@ -434,10 +440,12 @@ def cheapest_quorum_loss(losses: Iterable[tuple[int, int]], threshold: int) -> i
     An operator keeps its weight in a table after a slash, so those with the least to lose per weight count first.
     """
     rates = sorted((Fraction(penalty, weight), weight) for weight, penalty in losses if weight)
-    missing, loss = Fraction(sum(weight for _, weight in rates) * threshold, BASIS_POINTS), Fraction()
+    missing = Fraction(sum(weight for _, weight in rates) * threshold, BASIS_POINTS)
+    loss = Fraction()
     for rate, weight in rates:
         taken = min(missing, Fraction(weight))
-        missing, loss = missing - taken, loss + rate * taken
+        missing = missing - taken
+        loss = loss + rate * taken
     return int(loss)
 
 

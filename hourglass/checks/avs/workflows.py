@@ -35,9 +35,11 @@ async def check_consumers(
     deployment: AvsDeployment, source: EvmChain, config: ChainConfig
 ) -> AsyncIterator[CheckResult]:
     """Check that each consumer of a workflow's latest version has a trust policy."""
-    consumers, guarded = dict.fromkeys(await find_consumers(source, config)), 0
+    consumers = dict.fromkeys(await find_consumers(source, config))
+    guarded = 0
     for chain_id, consumer in consumers:
-        about, site = f"{consumer} on chain {chain_id}", deployment.sites.get(chain_id)
+        about = f"{consumer} on chain {chain_id}"
+        site = deployment.sites.get(chain_id)
         if site is None:
             yield unclear("The file has no endpoint for this consumer's chain.", about=about)
         elif await policy_of(site.chain, consumer) is None:
@@ -72,7 +74,8 @@ async def check_listed_schedules(
     A paused or unfunded schedule counts too: anyone can pay for a start, and the creator's key may own the schedule.
     Only listed schedules are examined, because anyone can create a schedule that names a broken contract.
     """
-    schedules, is_safe = await open_schedules(source, network.chain), True
+    schedules = await open_schedules(source, network.chain)
+    is_safe = True
     by_workflow: dict[tuple[Address, str], list[Address]] = {}
     for overview in () if schedules is None else await schedules.list_event_overviews():
         by_workflow.setdefault((overview.creator, overview.workflow), []).append(overview.schedule)
@@ -134,7 +137,8 @@ async def check_feed_tables(
 
 def grade_feed_limits(limits: TableLimits, lifetime_s: int, min_stake: int) -> CheckResult | None:
     """Warn if a feed rejects tables under which its stream would still run, and be paid for."""
-    lifetime_s, stricter = min(lifetime_s, MAX_TABLE_AGE_S), []
+    lifetime_s = min(lifetime_s, MAX_TABLE_AGE_S)
+    stricter = []
     if 0 < limits.max_age_s < lifetime_s:
         stricter.append(f"is older than {limits.max_age_s / DAY_S:g} days")
     if limits.overlap_s is not None and limits.overlap_s < min(lifetime_s, limits.max_age_s or lifetime_s):

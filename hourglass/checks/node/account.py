@@ -37,7 +37,8 @@ async def check_account_balance(resources: NodeResources) -> AsyncIterator[Check
 
 async def cost_of_result(chain: EvmChain) -> tuple[FeeQuote, int]:
     """Return the chain's current fees, and the gas of a transaction with one certificate."""
-    quote, prices = await chain.fees(), await read_storage_prices_or_default(chain.rpc)
+    quote = await chain.fees()
+    prices = await read_storage_prices_or_default(chain.rpc)
     return quote, submission_gas(prices, starts=1, settles=False)
 
 

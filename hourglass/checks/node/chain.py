@@ -90,7 +90,8 @@ async def probe_endpoint(
 
     Raises ChainError with reason CHAIN_UNREACHABLE or ENDPOINT_REFUSED, or the ConfigError of `open_endpoint`.
     """
-    clock, url = asyncio.get_running_loop().time, endpoint.url
+    clock = asyncio.get_running_loop().time
+    url = endpoint.url
     async with open_endpoint(endpoint, timeout_s) as rpc:
         try:
             chain_id = int(str(await rpc.request("eth_chainId")), 16)
@@ -100,7 +101,8 @@ async def probe_endpoint(
                 found = await rpc.request("eth_getBlockByNumber", "latest", False)
                 times.append(clock() - sent_at)
             announces = None if is_http(url) else await _supports_subscriptions(rpc)
-            head, lag = decoding.decode_block(found), None
+            head = decoding.decode_block(found)
+            lag = None
             try:
                 await check_lag(rpc, head, now, max_lag)
             except ChainError as error:
@@ -254,7 +256,8 @@ async def check_endpoint_limits(resources: NodeResources) -> AsyncIterator[Check
 
 async def check_aggregator_allowlisted(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that this aggregator is on the state machine's allowlist. Only allowlisted aggregators may propose."""
-    chain, node_address = resources.chain.get(), resources.keys.get().address
+    chain = resources.chain.get()
+    node_address = resources.keys.get().address
     if node_address in await chain.aggregators():
         yield passes(f"The contract lists {node_address}.")
     else:
@@ -287,7 +290,8 @@ async def _check_chain(
     if entry.deliveries is None:
         return await _check_connection(resources, entry)
     (config,) = destinations_of([entry])
-    node, settings = resources.network_settings, config.to_chain_config()
+    node = resources.network_settings
+    settings = config.to_chain_config()
     results = await _check_connection(resources, settings)
     if any(result.verdict is CheckStatus.STOPS for result in results):
         return results
@@ -329,7 +333,8 @@ async def check_remote_deliveries(
     source_chain: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
 ) -> CheckResult:
     """Check that `RemoteDeliveries` accepts this network's reports and has a valid table. Raises ChainError."""
-    terms, reports = await remote.read_config(), await open_reports(source_chain, config)
+    terms = await remote.read_config()
+    reports = await open_reports(source_chain, config)
     if reports is None or (terms.source_chain, terms.reports) != (source_chain.chain_id, reports.address):
         message = f"{remote.address} accepts reports of {terms.reports} on chain {terms.source_chain}."
         advice = "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network file."
@@ -370,7 +375,9 @@ async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckRes
 
 async def check_clock(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Compare the local clock with the head block's timestamp and with the bus server's clock."""
-    chain, now, server_at = resources.chain.get(), time.time(), await read_bus_time(resources)
+    chain = resources.chain.get()
+    now = time.time()
+    server_at = await read_bus_time(resources)
     head = await chain.head()
     result = evaluate_clock(now, float(head.timestamp), server_at)
     if result.verdict is CheckStatus.WARNS and result.reason is None:

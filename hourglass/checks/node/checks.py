@@ -65,11 +65,9 @@ CHECK_TIMEOUT_S = 30.0
 RUNNING_CHECK_NAME = "running"
 OPERATOR_NODES = frozenset({NodeType.agent, NodeType.signer})
 NETWORK_NODES = frozenset({NodeType.agent, NodeType.aggregator})
-AGENT, AGGREGATOR, ALL_NODES = (
-    frozenset({NodeType.agent}),
-    frozenset({NodeType.aggregator}),
-    frozenset(NodeType),
-)
+AGENT = frozenset({NodeType.agent})
+AGGREGATOR = frozenset({NodeType.aggregator})
+ALL_NODES = frozenset(NodeType)
 FAILED_STATUSES = frozenset({CheckStatus.FAILS, CheckStatus.STOPS})
 
 

@@ -159,7 +159,8 @@ async def _find_registered_hashes(
     timed out, and otherwise None. Raises ChainError.
     """
     topics = (chain.machine.event_topic("WorkflowRegistered"),)
-    first, head = await chain.start_block(), (await chain.head()).number
+    first = await chain.start_block()
+    head = (await chain.head()).number
     read = partial(chain.logs_matching, chain.state_machine, topics)
     found: set[bytes] = set()
     oldest = head
@@ -297,7 +298,8 @@ def _check_directory(setting: ReleasesConfig) -> CheckResult:
             advice=advice,
             about="directory",
         )
-    disk, allowed_inodes = os.statvfs(existing), allowed_mib * MIB // BYTES_PER_INODE
+    disk = os.statvfs(existing)
+    allowed_inodes = allowed_mib * MIB // BYTES_PER_INODE
     # File systems that allocate inodes on demand report a total of 0.
     if disk.f_files and disk.f_favail < allowed_inodes:
         return warns(
@@ -333,7 +335,8 @@ def _check_egress(local: EgressConfig, setting: ReleasesConfig) -> Iterator[Chec
 
 def _check_states(known: Sequence[KnownRelease]) -> Iterator[CheckResult]:
     for release in known:
-        announcement, state = release.announcement, release.state
+        announcement = release.announcement
+        state = release.state
         about = f"{escaped(announcement.project)} 0x{announcement.digest.hex()[:12]}"
         if state.status is ReleaseStatus.FAILED:
             code, _, detail = state.detail.partition(": ")

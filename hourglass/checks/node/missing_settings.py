@@ -78,7 +78,8 @@ async def _candidate_contract_addresses(chain: EvmChain) -> list[Address]:
     try:
         logs = await chain.request("eth_getLogs", query)
         creation = await chain.request("eth_getTransactionByHash", logs[0]["transactionHash"])
-        deployer, nonce = Address.parse(creation["from"]), int(creation["nonce"], 16)
+        deployer = Address.parse(creation["from"])
+        nonce = int(creation["nonce"], 16)
         if creation["to"] and Address.parse(creation["to"]) == FACTORY:
             return await _find_factory_creations(chain, deployer)
     except (ChainError, LookupError, TypeError, ValueError):
@@ -92,7 +93,8 @@ async def _find_factory_creations(chain: EvmChain, deployer: Address) -> list[Ad
 
     Their addresses depend on a salt and a guard, which an agent's settings may not reveal.
     """
-    first, head = await chain.start_block(), (await chain.head()).number
+    first = await chain.start_block()
+    head = (await chain.head()).number
     found: list[Address] = []
     for number in range(first, min(first + NEXT_BLOCKS, head + 1)):
         block = await chain.request("eth_getBlockByNumber", hex(number), True)

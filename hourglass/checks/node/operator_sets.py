@@ -50,7 +50,8 @@ async def check_operator_sets(resources: NodeResources) -> AsyncIterator[CheckRe
 
     An aggregator of an AVS with its own tables always has work, because it refreshes them.
     """
-    chain, sets = resources.chain.get(), await active_operator_sets(resources)
+    chain = resources.chain.get()
+    sets = await active_operator_sets(resources)
     is_refresher = not resources.operator_sets and await chain.has_own_tables()
     if is_refresher:
         # No phase starts under an expired table, so the recent phases do not reveal its set.

@@ -81,7 +81,8 @@ async def starters(
     ] = None,
 ) -> None:
     """List the accounts whose executions a creator's consumers accept as the creator's own."""
-    chain, address = await context.chain(), context.address(creator)
+    chain = await context.chain()
+    address = context.address(creator)
     deliveries = await require_deliveries(chain, context.network.chain)
     topics = deliveries.contract.event_topic("StarterSet"), bytes(address).rjust(WORD_BYTES, b"\0")
     logs = await await_with_progress(

@@ -78,7 +78,8 @@ async def replace(
     chain: ChainsOption = None,
 ) -> None:
     """Replace the guardian, as the guard's owner. With a timelock, run the command again after the delay."""
-    address, _ = parse_address_argument(guardian), context.account
+    address = parse_address_argument(guardian)
+    _ = context.account
 
     async def step(site: AdminSite) -> Row:
         taken = await replace_guardian(payer_on(site), site.config, address)
@@ -106,7 +107,8 @@ async def veto(
     Acts on every chain that has a policy or a consumer at this address. Exits with 1 if a chain fails, or if the
     policy admitted the version before the veto was mined.
     """
-    address, _ = parse_address_argument(policy), context.account
+    address = parse_address_argument(policy)
+    _ = context.account
     revoked = None if revoke is None else parse_hex_option(revoke, "--revoke")
     if revoked is not None and len(revoked) != WORD_BYTES:
         raise invalid_config_error(f"--revoke {revoke}: expected 0x and 64 hexadecimal digits.")
@@ -146,7 +148,8 @@ async def status(
     With --check, the command also lists the pending proposals of every trust policy that the guardian can veto. Anyone
     can deploy a policy that names the guard. To watch a single policy, use `hourglass policy show --check`.
     """
-    cache, ignored = LogCache.of_user(print_note), parse_ignored(ignore)
+    cache = LogCache.of_user(print_note)
+    ignored = parse_ignored(ignore)
 
     async def step(site: AdminSite) -> Row:
         guard = await require_guard(site.chain, site.config)

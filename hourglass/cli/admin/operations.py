@@ -53,7 +53,8 @@ async def operations(
 ) -> None:
     """List the timelock's operations that are waiting or ready, whoever scheduled them."""
     site = await AdminSite.connect(context, chain)
-    now, history = (await site.chain.head()).timestamp, LogHistory(site.chain, LogCache.of_user(print_note))
+    now = (await site.chain.head()).timestamp
+    history = LogHistory(site.chain, LogCache.of_user(print_note))
     rows = [
         {
             "operation": "0x" + operation.id.hex(),
@@ -91,7 +92,8 @@ async def execute(
     """Execute a timelock operation whose delay has passed."""
     given_salt = None if salt is None else _parse_word(salt, "--salt", "a salt")
     site = await AdminSite.connect(context, chain)
-    waiting, now = await _find_open(site, timelock, operation), (await site.chain.head()).timestamp
+    waiting = await _find_open(site, timelock, operation)
+    now = (await site.chain.head()).timestamp
     if (
         ready := await waiting.find_ready(now, parse_since(since, now), given_salt, context.progress)
     ) is None:

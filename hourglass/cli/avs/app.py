@@ -154,7 +154,8 @@ async def apply(
             if account is not None:
                 require_consent(f"Apply these changes, paying from {account.address}?", yes)
         remaining = await applier.run(planned)
-        is_launched, written = await _is_launched(deployment), {}
+        is_launched = await _is_launched(deployment)
+        written = {}
         # The files need not wait for the owner's signature, because `avs join` checks them against the chain.
         if is_launched or not any(change.creates and change.sender is None for change in remaining.changes):
             outputs.write_network_file(network_file, deployment, invitation)

@@ -384,7 +384,8 @@ async def _write_settings(
             "again."
         )
     seed_file = config.bus.nkey_seed_file if home.uses_bus and config.bus else None
-    bus_key, request = seed_file and public_key(seed_file), None
+    bus_key = seed_file and public_key(seed_file)
+    request = None
     if account and bus_key:
         name = aggregator_consumer_name(account) if role is Role.aggregator else author_name(account)
         request = f"--public-key {name}={bus_key}"
@@ -441,7 +442,8 @@ async def _find_judges(source: EvmChain, invitation: Invitation) -> list[Address
         return []
     core = stake.eigenlayer.allocation_manager, stake.eigenlayer.key_registrar
     manager, registrar = (Address.parse(str(address)) for address in core)
-    scope, avs = await SlashingScope.find(source, source, manager, registrar), Address.parse(invitation.avs)
+    scope = await SlashingScope.find(source, source, manager, registrar)
+    avs = Address.parse(invitation.avs)
     exposures = {
         entry.id: await read_exposures(scope, OperatorSetId(avs, entry.id))
         for entry in invitation.operator_sets

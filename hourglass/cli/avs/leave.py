@@ -63,8 +63,10 @@ async def leave(
 
     if key and is_for_safe():
         raise invalid_config_error("--safe and --key both select the account: pass only one of them.")
-    config, progress = load_node_settings(file, AgentConfig), context.progress
-    network, sets = network_of_agent(config, file), _choose_sets(config, file, operator_sets)
+    config = load_node_settings(file, AgentConfig)
+    progress = context.progress
+    network = network_of_agent(config, file)
+    sets = _choose_sets(config, file, operator_sets)
     account = context.account if is_for_safe() else None
     if account is None and (key or network.key):
         account = load_paying_account(network, key, password_file)

@@ -109,7 +109,8 @@ class OperatorFolder:
 
         New settings name `operator`, or else a new account.
         """
-        exists, joined = self.settings_file.exists(), self.joined_sets()
+        exists = self.settings_file.exists()
+        joined = self.joined_sets()
         values: Any = self._read() if exists else self._new_settings(given, operator)
         if given.rpc_url:
             values["chain"]["rpc_url"] = given.rpc_url
@@ -202,7 +203,9 @@ class OperatorFolder:
         return {"avs": self.invitation.avs, "number": entry.id, setting: key}
 
     def _new_settings(self, given: Given, operator: Address | None) -> dict[str, Any]:
-        invitation, source, stake = self.invitation, self.invitation.chain, self.invitation.stake_chain
+        invitation = self.invitation
+        source = self.invitation.chain
+        stake = self.invitation.stake_chain
         if given.rpc_url is None:
             raise invalid_config_error(f"Pass --rpc-url with your endpoint of chain {source.chain_id}.")
         if given.stake_rpc_url is None and stake.chain_id != source.chain_id:
@@ -230,7 +233,8 @@ class OperatorFolder:
 
 def bus_settings(folder: Path, invitation: Invitation) -> dict[str, Any]:
     """Return the `bus` section of a party whose files are in this folder."""
-    bus, settings = invitation.bus, {"nkey_seed_file": str(folder / "bus.nk")}
+    bus = invitation.bus
+    settings = {"nkey_seed_file": str(folder / "bus.nk")}
     if bus is None:
         return settings
     tls = {"ca_file": str(folder / "authority.pem")} if bus.ca_certificate else {}
@@ -314,7 +318,8 @@ class PartyFolder:
 
     def describe_differences(self, values: dict[str, Any]) -> Iterator[str]:
         """Yield what saved settings keep although the invitation differs. A file never redirects a party silently."""
-        invitation, remedy = self.invitation, "If the AVS confirms the change, delete"
+        invitation = self.invitation
+        remedy = "If the AVS confirms the change, delete"
         entries = {entry.get("chain_id"): entry for entry in (values["chain"], *values["chains"])}
         for chain in (invitation.chain, *invitation.chains):
             own = entries.get(chain.chain_id, {})
@@ -347,7 +352,8 @@ class PartyFolder:
         return before
 
     def _source(self, before: dict[str, Any], given: Given) -> dict[str, Any]:
-        source, stake = self.invitation.chain, self.invitation.stake_chain
+        source = self.invitation.chain
+        stake = self.invitation.stake_chain
         contracts = source.contracts.model_dump(include=SOURCE_ROLES, exclude_none=True)
         core = stake.eigenlayer.model_dump(include={"key_registrar", "cross_chain_registry"})
         core |= (before.get("eigenlayer") or {}) | _endpoint(given.stake_rpc_url)

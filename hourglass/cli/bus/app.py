@@ -47,8 +47,10 @@ from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from messages.node_permissions import bucket_admin_name
 
-PID_FILE, SERVER_PROGRAM = "nats.pid", "nats-server"
-RELOAD_TIMEOUT_S, POLL_INTERVAL_S = 10.0, 0.1
+PID_FILE = "nats.pid"
+SERVER_PROGRAM = "nats-server"
+RELOAD_TIMEOUT_S = 10.0
+POLL_INTERVAL_S = 0.1
 
 
 def renew(
@@ -131,10 +133,12 @@ async def buckets(
         raise invalid_config_error(f"{folder} has no bus: `hourglass bus init` sets one up.")
     options = load_options(folder, {})
     topology = options.build_topology()
-    rows, failures = [], []
+    rows = []
+    failures = []
     for creator in map(parse_address_argument, options.authors):
         name = bucket_admin_name(creator)
-        seed, authority = folder / "nodes" / name / SEED, folder / AUTHORITY
+        seed = folder / "nodes" / name / SEED
+        authority = folder / AUTHORITY
         if not seed.exists():
             raise invalid_config_error(
                 f"{seed} is missing. Restore it, or delete {name} from {folder / NODES}, run `hourglass bus init` "

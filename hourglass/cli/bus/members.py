@@ -242,7 +242,8 @@ def _report_departures(
 ) -> None:
     """Print until when each former member keeps its access, and which executions depend on such operators."""
     needed_until: dict[tuple[Address, int], int] = {}
-    stalled, dependent = [], []
+    stalled = []
+    dependent = []
     for attempt in attempts:  # By deadline, so the last deadline remains.
         operator_set = attempt.table.operator_set
         departed = attempt.table.members.difference(current.get(operator_set, ()), revoked)

@@ -16,8 +16,11 @@ from hourglass.settings.types import StrictModel
 from hourglass.settings.usage_errors import file_errors, invalid_config_error, unknown_name_error
 
 FILE = "init.yaml"
-LOOPBACK, LISTEN_AUTO = "127.0.0.1", "by host"
-ALL_AGGREGATORS, NO_AGGREGATOR, FIRST_AGGREGATOR = "all", "none", "first"
+LOOPBACK = "127.0.0.1"
+LISTEN_AUTO = "by host"
+ALL_AGGREGATORS = "all"
+NO_AGGREGATOR = "none"
+FIRST_AGGREGATOR = "first"
 DEFAULT_HOSTS = ("localhost", LOOPBACK)
 NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*")
 

@@ -22,7 +22,8 @@ def fetch_phase_reports(network: NetworkConfig, execution_id: ExecutionId) -> li
     Every aggregator is asked, because each phase may be led by a different one. The result lists the aggregators in the
     reverse of their configured order.
     """
-    token, urls = read_access_token(network), network.aggregators[::-1]
+    token = read_access_token(network)
+    urls = network.aggregators[::-1]
     with ThreadPoolExecutor() as executor:
         responses = executor.map(lambda url: fetch_records("phases", url, execution_id, token), urls)
         return [phase for phases in responses for phase in phases or ()]

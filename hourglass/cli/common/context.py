@@ -77,7 +77,9 @@ class Context:
         self.output = output
         self.explicit_file = network
         """Path of the network file if it was given explicitly, otherwise None."""
-        self._stack, self._key, self._password_file = stack, key, password_file
+        self._stack = stack
+        self._key = key
+        self._password_file = password_file
         self._safe = safe
         self._chain: EvmChain | None = None
         self._progress: CommandProgress | None = None
@@ -266,7 +268,8 @@ def wrap_command(command: Any) -> Any:
         if kind is None:
             return await command(**given)
         options = {name: given.pop(name) for name in kind.options if name in given}
-        safe, folder = options.pop("safe", None), options.pop("safe_dir", None)
+        safe = options.pop("safe", None)
+        folder = options.pop("safe_dir", None)
         if safe is None:
             if folder is not None:
                 raise invalid_config_error(

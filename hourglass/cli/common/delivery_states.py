@@ -40,7 +40,8 @@ DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
 UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 BLOCKED = "it will not be delivered"
-VOID_ERROR, VOID = "CallVoid(", "another call for the same need has already acted"
+VOID_ERROR = "CallVoid("
+VOID = "another call for the same need has already acted"
 UP_TO_DATE = "up to date"
 MAX_SEARCHED_RANGES = 4
 FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3, "halted": 4}
@@ -157,7 +158,8 @@ async def read_delivery_states(
         for logged in log.for_executions({execution_id}).events
         if isinstance(logged.event, PhaseCompleted) and not phases[logged.event.phase_index].is_stream
     }
-    workflow, number = execution.workflow_id, 0
+    workflow = execution.workflow_id
+    number = 0
     states: dict[int, DeliveryState] = {}
     for phase, block in completion_blocks.items():
         consumer = await deliveries.get_consumer(workflow, phase)
@@ -199,10 +201,12 @@ async def _find_delivery(
     deliveries: DeployedContract, execution_id: ExecutionId, phase: int, first: BlockNumber | None
 ) -> ChainLog | None:
     """Search for a delivery's log from block `first`, or else backwards from the head. A failure returns None."""
-    chain, searched = deliveries.chain, 0
+    chain = deliveries.chain
+    searched = 0
     topics = deliveries.contract.event_topic("Delivered"), execution_id, phase.to_bytes(WORD_BYTES)
     with suppress(ChainError):
-        read, head = partial(chain.logs_matching, deliveries.address, topics), (await chain.head()).number
+        read = partial(chain.logs_matching, deliveries.address, topics)
+        head = (await chain.head()).number
         async for _, logs in read_in_ranges(
             read, first or BlockNumber(0), head, newest_first=first is None, size=sparse_search_range_size()
         ):

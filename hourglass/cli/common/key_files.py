@@ -149,7 +149,8 @@ def parse_unencrypted_key(path: Path, text: str, kind: KeyType) -> KeyPair:
 
 def encrypt_keystore(key: KeyPair, form: KeystoreFormat, password: str) -> bytes:
     """Encrypt the key as a keystore. Raises ConfigError(KEY_UNUSABLE) if the format is for another curve."""
-    salt, iv = secrets.token_bytes(SALT_BYTES), secrets.token_bytes(IV_BYTES)
+    salt = secrets.token_bytes(SALT_BYTES)
+    iv = secrets.token_bytes(IV_BYTES)
     match key, form:
         case SecretKey(), KeystoreFormat.eip2335 | KeystoreFormat.legacy:
             with show_progress("Encrypting the key"):

@@ -13,7 +13,8 @@ from hourglass.workflow.review.drawing.diagram import format_duration
 
 async def describe_policy(policy: TrustPolicy) -> dict[str, Any]:
     """Return a policy's rules, accounts and definitions, and the state of its guard. Raises ChainError."""
-    state, lists_starters = await policy.state(), await policy.read_one("listsStarters")
+    state = await policy.state()
+    lists_starters = await policy.read_one("listsStarters")
     rules = state.rules
     upgrades = (
         f"after {format_duration(rules.delay_s)}, with an overlap of {format_duration(rules.overlap_s)}"

@@ -29,7 +29,8 @@ async def run_for_safe(
     Raises:
         HourglassError: The command failed, or a batch failed the verification.
     """
-    printed, stop = StringIO(), None
+    printed = StringIO()
+    stop = None
     async with SafeSimulation.start(safe) as simulation:
         try:
             with redirect_stdout(printed):

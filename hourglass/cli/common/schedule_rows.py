@@ -70,7 +70,8 @@ def warn_about_low_deposits(schedules: Iterable[ScheduleOverview], now: int) -> 
 
 def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dict[str, Any]:
     """Format a schedule's details for `hourglass schedule show`. `timed` is None for an event-driven schedule."""
-    overview, fields = inquiry.stands, schedule_row(inquiry.stands) | {"owner": str(inquiry.stands.owner)}
+    overview = inquiry.stands
+    fields = schedule_row(inquiry.stands) | {"owner": str(inquiry.stands.owner)}
     fields |= payer_of(overview).describe_spending()
     if overview.starts_per_day is not None:
         fields["starts per day"] = overview.starts_per_day

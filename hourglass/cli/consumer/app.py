@@ -81,7 +81,8 @@ async def consumer(
         if kind is ConsumerKind.KEYED_FEED_ADAPTER:
             # An adapter has no rules of its own, so its feed's rules are shown.
             (feed,) = await chain.view(load_contract(kind), contract, "feed")
-            fields, contract = await _read_adapter(chain, contract, feed), feed
+            fields = await _read_adapter(chain, contract, feed)
+            contract = feed
         else:
             fields = await _read_consumer(chain, contract, kind)
         if key:
@@ -295,8 +296,10 @@ def _format_decimal(number: int, decimals: int) -> str:
 
 async def read_forwarder_fields(chain: EvmChain, forwarder: Address, kind: ConsumerKind) -> dict[str, Any]:
     """Return a forwarder's list, the life of its calls, and a stream's last action. Raises ChainError."""
-    names, contract = CallNames.of_project(chain_id=chain.chain_id), load_contract(kind)
-    is_stream, fields = kind is ConsumerKind.STREAM_FORWARDER, dict[str, Any]()
+    names = CallNames.of_project(chain_id=chain.chain_id)
+    contract = load_contract(kind)
+    is_stream = kind is ConsumerKind.STREAM_FORWARDER
+    fields = dict[str, Any]()
     (age_s,) = await chain.view(contract, forwarder, "maxAge" if is_stream else "maxResultAge")
     fields["calls expire after"] = exact_duration(age_s)
     if is_stream:
@@ -318,6 +321,7 @@ async def _read_last_action(
 ) -> dict[str, Any]:
     if not (logs := await read_action_logs(chain, forwarder, block, block)):
         return {"last action": "none"}  # The block is that of the deployment.
-    time, action = (await require_block(chain, block)).timestamp, await read_action(chain, logs[-1])
+    time = (await require_block(chain, block)).timestamp
+    action = await read_action(chain, logs[-1])
     fields = {"last action": f"{format_timestamp(time)}, in transaction 0x{logs[-1].tx_hash.hex()}"}
     return fields | ({"last calls": list(map(names.describe_call, action.calls))} if action else {})

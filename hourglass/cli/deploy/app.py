@@ -333,7 +333,8 @@ def _format_implementation(implementation: Implementation) -> str:
 
 
 async def _estimate_cost(chain: EvmChain, plan: UpgradePlan) -> str:
-    gas, quote = await plan.estimate_total_gas(chain), await chain.fees()
+    gas = await plan.estimate_total_gas(chain)
+    quote = await chain.fees()
     price = quote.base_fee_wei + quote.priority_fee_wei
     return (
         f"about {format_units(gas * price, ETHER_DECIMALS, 3)} ether: {gas:,} gas at {format_gwei(price, 3)}"
@@ -429,7 +430,8 @@ async def fixed_call(
     place: Placement,
 ) -> None:
     """Deploy a guard contract that makes a fixed call whenever the result is True or a non-zero number."""
-    target_address, data = parse_address_argument(target), build_calldata(call, args)
+    target_address = parse_address_argument(target)
+    data = build_calldata(call, args)
     source = ConsumedWorkflow.from_argument(context, workflow, place.creator, bool, int)
     trust.require_policy_for(max_age=max_age)
     max_age_s = None if max_age is None else parse_period(max_age, "--max-age")
@@ -476,7 +478,8 @@ async def workflow_starter(
             )
         network = context.destination_chain(place.on_chain).to_chain_config()
     deployer = await _consumer_deployer(context, source, place)
-    chain, account = deployer.payer.chain, deployer.payer.address
+    chain = deployer.payer.chain
+    account = deployer.payer.address
     async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as target_chain:
         started = await resolve_workflow(target_chain, starts, lambda: account)
         starter, fee = await deployer.deploy_starter(target_chain, started)
@@ -520,7 +523,9 @@ async def contracts(
     Contracts that already have an address on this chain are skipped. On a local network, changed contracts are
     redeployed. A contract whose constructor depends on msg.sender is refused, because that is the CREATE2 proxy.
     """
-    folder, source, payer = require_project(), await context.chain(), await context.payer(chain)
+    folder = require_project()
+    source = await context.chain()
+    payer = await context.payer(chain)
     published = await find_published_policies(await context.payer() if chain else payer, folder, payer.chain)
     if chain is None:
         deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
@@ -589,7 +594,8 @@ async def _deploy_extension(
     context: Context, setting: str, deploy: Callable[[Payer], Awaitable[ExtensionDeployment]], nodes: str
 ) -> None:
     """Deploy an extension contract, and print the setting that names it for these nodes."""
-    file, payer = context.network_file_path, await context.payer()
+    file = context.network_file_path
+    payer = await context.payer()
     deployed = await deploy(payer)
     if deployed.is_configured:
         print_note(f"{file} already lists this contract. Nothing was sent.")

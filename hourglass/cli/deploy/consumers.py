@@ -89,7 +89,8 @@ def print_deployment(
     output: Format,
 ) -> None:
     """Print the deployment and the remaining steps. `missing` is an additional setup step, or empty."""
-    deployed, chain_id = outcome.deployed, deployer.site.destination_id
+    deployed = outcome.deployed
+    chain_id = deployer.site.destination_id
     if (subscription := deployer.subscription) is not None:
         source = replace(source, phases=(subscription.workflow.definition.phases[subscription.phase].name,))
     if not deployed.gas_used:
@@ -104,7 +105,8 @@ def print_deployment(
             f"{other} currently receives the results, and will until you register the workflow with the new "
             "address. Its ether and permissions are not transferred."
         )
-    consumer, options = f'"{deployed.address}"', []
+    consumer = f'"{deployed.address}"'
+    options = []
     if deployed.contract.endswith("WorkflowStarter"):
         options.append(f"gas_limit={STARTER_GAS:_}")
     if chain_id is not None:

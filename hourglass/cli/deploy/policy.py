@@ -107,7 +107,8 @@ async def deploy_policy(
             "--overlap and --proposer need --delay: a pinned policy admits no new version."
         )
     warn_without_unit(delay=delay, overlap=overlap)
-    delay_s, digest = 0 if delay is None else parse_period(delay, "--delay"), parse_release(release)
+    delay_s = 0 if delay is None else parse_period(delay, "--delay")
+    digest = parse_release(release)
     registered = await context.workflow(workflow, creator)
     terms = PolicyTerms(
         owner=parse_address_argument(owner),

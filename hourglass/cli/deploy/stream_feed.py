@@ -220,7 +220,8 @@ async def key_adapter(
     An adapter only reads the feed, so it has the feed's policy, guard and bounds. Its description is the key. An
     adapter that exists already is not deployed again.
     """
-    chosen, address = parse_keys(keys), parse_address_argument(feed)
+    chosen = parse_keys(keys)
+    address = parse_address_argument(feed)
     payer = await context.payer(on_chain)
     rows = [
         {

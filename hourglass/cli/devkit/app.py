@@ -137,7 +137,8 @@ def call(
     parameters: Annotated[str, typer.Argument(metavar="PARAMETERS", help="key=value pairs, as JSON.")],
 ) -> None:
     """Handle `devkit avs call`: run a workflow command or create a TaskMailbox task."""
-    request, devkit_context = parse_call(parameters), read_context(context)
+    request = parse_call(parameters)
+    devkit_context = read_context(context)
     project = load_settings_by_name(devkit_context.name)
     if isinstance(request, tuple):
         network = write_network(devkit_context, project)

@@ -94,7 +94,8 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
     The deployer becomes the admin, and the application's account is authorized to register workflows. Raises
     ConfigError for invalid settings, or ChainError if a transaction fails.
     """
-    scripts, salt_file = FoundryScripts.compile(project, "l2"), RUN_FOLDER / f"{context.name}.salt"
+    scripts = FoundryScripts.compile(project, "l2")
+    salt_file = RUN_FOLDER / f"{context.name}.salt"
     app = address_of(parse_private_key(context.app_private_key, "app_private_key"))
     aggregators = [Address.parse(operator.address) for operator in project.aggregator.operators]
     async with open_context_payer(
@@ -108,7 +109,8 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
         deployed: dict[str, tuple[str, Address]] = {}
         if project.workflow.verifier == "local":
             tables = await _deploy_local_tables(payer, context, project)
-            verifier, ecdsa = tables.bn254, tables.ecdsa
+            verifier = tables.bn254
+            ecdsa = tables.ecdsa
             deployed["operatorTable"] = TABLE, verifier
             deployed["ecdsaOperatorTable"] = ECDSA_TABLE, ecdsa
             mailbox: Address | None = await deploy_local_mailbox(
@@ -186,7 +188,9 @@ async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[st
     A local verifier needs no registrar. Raises ConfigError for invalid settings or a failed script, or ChainError if a
     transaction fails.
     """
-    scripts, registrar, entries = FoundryScripts.compile(project, "l1"), ZERO_ADDRESS, []
+    scripts = FoundryScripts.compile(project, "l1")
+    registrar = ZERO_ADDRESS
+    entries = []
     if project.workflow.verifier == "local":
         print_note("The verifier is local: L1 needs no registrar.")
     else:
@@ -210,7 +214,8 @@ async def _deploy_local_tables(payer: Payer, context: DevkitContext, project: Pr
     for number, executors in executors_by_set(context, project).items():
         key = OperatorSetId(Address.parse(context.avs.address), number)
         for executor in executors:
-            address, operator = Address.parse(executor.address), context.operator(executor.address)
+            address = Address.parse(executor.address)
+            operator = context.operator(executor.address)
             if project.curve_of(number) == "ECDSA":
                 signer = address_of(decrypt_ecdsa_key(operator, number))
                 ecdsa_sets.setdefault(key, []).append(TableMember(address, executor.weight, signer))
@@ -269,7 +274,8 @@ def executor_set(context: DevkitContext, project: ProjectSettings) -> OperatorSe
 
 def task_terms(project: ProjectSettings) -> TaskTerms:
     """Return the task configuration in the project's settings."""
-    settings, curve = project.mailbox, project.curve_of(project.executor.operatorSetId)
+    settings = project.mailbox
+    curve = project.curve_of(project.executor.operatorSetId)
     return TaskTerms(settings.taskSla, BasisPoints(settings.thresholdBps), CurveType[curve])
 
 

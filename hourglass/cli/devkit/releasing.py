@@ -26,7 +26,8 @@ BUILDER = "multiarch"
 
 Docker's default builder supports only the host's platform.
 """
-SPEC_VERSION, SPEC_KIND = "eigenruntime.io/v1alpha1", "Hourglass"
+SPEC_VERSION = "eigenruntime.io/v1alpha1"
+SPEC_KIND = "Hourglass"
 ENGINE_TIMEOUT_S = 10.0
 UPSTREAM_IMAGE_SUFFIX = "/eigenlayer-hourglass"
 """The end of the name of the original Hourglass container image.

@@ -123,7 +123,8 @@ def prepare_agents(
     context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str
 ) -> list[NodeProcess]:
     """Write the agents' settings and keys, and return their processes, not yet started. Raises ConfigError."""
-    nodes, executors = [], executors_by_set(context, project)
+    nodes = []
+    executors = executors_by_set(context, project)
     performer = performer_settings(context, project)
     for number, executor in enumerate(project.executor.operators, start=1):
         node_folder = _ensure_folder(folder / f"executor-{number}")
@@ -264,7 +265,8 @@ async def supervise() -> None:
 
     Raises ConfigError or ChainError if startup fails.
     """
-    loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(limit=2**24)
+    loop = asyncio.get_running_loop()
+    reader = asyncio.StreamReader(limit=2**24)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     context = read_context((await reader.readline()).decode("utf-8"))
     nodes_task = asyncio.create_task(run(context, load_settings_by_name(context.name)))

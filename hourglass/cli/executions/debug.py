@@ -152,7 +152,9 @@ async def _find_latest_timeouts(
     if attempt_filter.workflow is not None:
         workflow = await find_workflow(chain, network, attempt_filter.workflow, attempt_filter.creator)
         workflow_id = workflow.workflow_id
-    head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
+    head = await chain.head()
+    since = ChainTime(0)
+    first = BlockNumber(0)
     if attempt_filter.since is not None:
         since = parse_since(attempt_filter.since, head.timestamp)
         first = await find_block_at_time(chain, since)
@@ -176,7 +178,8 @@ async def _find_latest_timeouts(
 
 def verdict_to_json(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     """Convert a verdict to JSON. Weights are decimal strings, because they can exceed the precision of JSON numbers."""
-    attempt, answers = verdict.attempt, verdict.answers
+    attempt = verdict.attempt
+    answers = verdict.answers
     problems = {miss.operator: miss.problem.code for miss in verdict.misses}
     table = attempt.table
 
@@ -217,7 +220,9 @@ def verdict_to_json(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any
 
 
 def _format_verdict(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
-    attempt, answers, text = verdict.attempt, verdict.answers, VerdictText(verdict, names)
+    attempt = verdict.attempt
+    answers = verdict.answers
+    text = VerdictText(verdict, names)
     nobody = "nobody" if answers.is_complete else "not known"
     signed = ", ".join(
         f"{text.operator_name(operator)} ({attempt.combined_stake([operator])})"
@@ -230,7 +235,8 @@ def _format_verdict(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any
         f"{verdict.stake_signed} of {verdict.stake_total} signed, {verdict.stake_short} short of "
         f"{attempt.threshold * 100 / FULL_BASIS_POINTS:.2f} %"
     )
-    first, last = answers.first_signature_s, answers.last_signature_s
+    first = answers.first_signature_s
+    last = answers.last_signature_s
     signatures = "none known to the aggregators"
     if first is not None:
         signatures = f"the first {first:.1f} s after an aggregator opened the phase"

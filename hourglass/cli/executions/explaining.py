@@ -72,7 +72,8 @@ async def explain(
     """Explain the execution, TaskMailbox task or schedule that `text` identifies. Raises ConfigError or ChainError."""
     if ADDRESS_PATTERN.fullmatch(text):
         return await _explain_schedule(context, text)
-    network, files = context.network, log_files(context.network_file_path, log_options)
+    network = context.network
+    files = log_files(context.network_file_path, log_options)
     execution_id = await resolve_execution_id(text, network.chain)
     async with open_records(network, files, execution_id) as (chain, log, sources):
         task = await find_task_attempt(chain, network, execution_id)
@@ -201,7 +202,8 @@ def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict
     """Convert an explanation to JSON. Weights are decimal strings, because they can exceed the precision of JSON
     numbers.
     """
-    verdict, cause = explanation.verdict, explanation.cause
+    verdict = explanation.verdict
+    cause = explanation.cause
     row: dict[str, Any] = {
         "sentence": explanation.sentence,
         "cause": None if cause is None else cause.code,
@@ -243,7 +245,8 @@ def without_self_reference(advice: str) -> str:
 
 async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -> dict[str, Any]:
     """Return the fields that add to an explanation's advice, or replace it. Raises ChainError."""
-    execution, label = story.execution, f"0x{story.execution.execution_id.hex()}"
+    execution = story.execution
+    label = f"0x{story.execution.execution_id.hex()}"
     states = [state for own in (story.deliveries or {}).values() for state in own]
     is_event = decode_event_payload(execution.payload) is not None
     pending = [state for state in states if state.is_pending]

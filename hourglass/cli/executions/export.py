@@ -25,7 +25,8 @@ from hourglass.settings.usage_errors import invalid_config_error, unknown_name_e
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 
-RECORDING_SUFFIX, PAGE_SUFFIX = ".recording", ".html"
+RECORDING_SUFFIX = ".recording"
+PAGE_SUFFIX = ".html"
 FILE_NAME_DIGITS = 8
 """Number of hex digits of the execution ID in the default file name."""
 PAGE_TIMEOUT_S = 10.0
@@ -92,7 +93,8 @@ async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Reco
 
 def _fetch_console_page(network: NetworkConfig, execution: str) -> bytes:
     """Fetch the execution's console page from the first aggregator that has it. Raises ConfigError(UNKNOWN_NAME)."""
-    token, failures = read_access_token(network), []
+    token = read_access_token(network)
+    failures = []
     for url in network.aggregators:
         page_request = build_request(f"{url}/console/executions/0x{execution}.html", token)
         try:

@@ -36,7 +36,8 @@ def describe_result(row: Row) -> str:
 
 def describe_delivery(delivery: Row) -> str:
     """Return the state of a delivery, with its transaction."""
-    text, transaction = str(delivery["text"]), delivery["transaction"]
+    text = str(delivery["text"])
+    transaction = delivery["transaction"]
     return f"{text} in transaction {transaction}" if transaction else text
 
 
@@ -44,7 +45,8 @@ def tell_story(rows: Sequence[Row]) -> list[str]:
     """Return a line for the event, for each phase and for each delivery."""
     lines = [describe_start(rows)]
     for row in rows:
-        name, status = printable(row["name"]), row["status"].lower().replace("_", " ")
+        name = printable(row["name"])
+        status = row["status"].lower().replace("_", " ")
         if row["status"] == "COMPLETED":
             status = f"returned {describe_result(row)}"
         elif row["missed"]:

@@ -16,7 +16,9 @@ from hourglass.reasons import Reason
 
 BAR_CELLS = 24
 FULL_BPS = 10_000
-FILLED_CELL, EMPTY_CELL, THRESHOLD_MARKER = "█", "░", "│"
+FILLED_CELL = "█"
+EMPTY_CELL = "░"
+THRESHOLD_MARKER = "│"
 STATUS_STYLES: Mapping[str, str] = {
     "COMPLETED": "green",
     "VERIFIED": "green",
@@ -83,7 +85,8 @@ def _format_headline(row: Mapping[str, Any]) -> Text:
 
 def _format_details(row: Mapping[str, Any]) -> list[Text]:
     lines = [Text(row["condition"])] if row.get("condition") else []
-    has_failed, problems = _has_failed(row), row["not counted"].splitlines()
+    has_failed = _has_failed(row)
+    problems = row["not counted"].splitlines()
     if row["status"] == "SKIPPED" and not has_failed:
         problems = []
     elif not has_failed:

@@ -147,7 +147,8 @@ def _finding_to_json(finding: ReplayFinding, replayed: ReplayedAttempt | None) -
 
 
 def _print_attempt(replayed: ReplayedAttempt) -> None:
-    attempt, terms = replayed.attempt, replayed.attempt.terms
+    attempt = replayed.attempt
+    terms = replayed.attempt.terms
     status = attempt.status.name if attempt.ended_at is not None else "still open when it was recorded"
     name = f"phase {terms.slot.phase_index}, {terms.phase.name}"
     _print_line(f"\n{name}: {terms.phase.phase_type.name}, attempt {terms.slot.attempt}, {status}", "bold")
@@ -199,7 +200,8 @@ async def _open_historical_chain(
     network = load_network_if_any(None if context.explicit_file is None else str(context.explicit_file))
     if network is None:
         return None
-    settings, recorded = network.chain, (recording.chain_id, recording.state_machine)
+    settings = network.chain
+    recorded = (recording.chain_id, recording.state_machine)
     if (settings.chain_id, Address.parse(settings.state_machine)) != recorded:
         return None
     try:

@@ -67,9 +67,11 @@ class ProjectSummary:
     """The paragraphs with which the list of executions begins in a project."""
 
     def __init__(self, context: Context, creator: str | None) -> None:
-        self._context, self._creator = context, creator
+        self._context = context
+        self._creator = creator
         self._monitor: ServiceMonitor | None = None
-        self._text, self._expires_at = "", float("-inf")
+        self._text = ""
+        self._expires_at = float("-inf")
 
     async def read(self) -> str:
         """Return the paragraphs, which are read again once per `POLL_INTERVAL_S`. No failure raises an exception."""
@@ -86,7 +88,8 @@ class ProjectSummary:
 
 async def _open_monitor(context: Context, workflow: str | None, creator: str | None) -> ServiceMonitor:
     set_up_lazy_logs(logging.ERROR)
-    network, project = context.network, find_project()
+    network = context.network
+    project = find_project()
     if project is None and workflow is None:
         raise invalid_config_error(
             "This folder is in no project. Run the command in one, or pass --workflow NAME."
@@ -120,7 +123,9 @@ async def check_services(
     context: Context, workflow: str | None, creator: str | None, *, watch: bool, webhook: Webhook | None
 ) -> None:
     """Print the services' health and exit, or with `watch` print each change until the user interrupts."""
-    monitor, alerts, shown = await _open_monitor(context, workflow, creator), ServiceAlerts(), None
+    monitor = await _open_monitor(context, workflow, creator)
+    alerts = ServiceAlerts()
+    shown = None
     if not monitor.services:
         raise invalid_config_error(
             "The project has no workflow with phases, so there is no service to check."

@@ -154,7 +154,9 @@ async def status(
     In JSON output, the list contains complete results and its last object has a `cursor`. Pass the cursor to --since to
     get the executions that have changed since, oldest change first, up to --limit at a time and without gaps.
     """
-    network, workflow, creator = context.network, filters.workflow, filters.creator
+    network = context.network
+    workflow = filters.workflow
+    creator = filters.creator
     execution_text = argument_or_option(execution, execution_id)
     if execution_text is not None and filters != Filters():
         raise typer.BadParameter(
@@ -249,7 +251,8 @@ async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> A
 
     Raises HourglassError if polling keeps failing for `WATCH_ERROR_TIMEOUT_S`.
     """
-    delay_s, failing_s = WATCH_INTERVAL_S, 0.0
+    delay_s = WATCH_INTERVAL_S
+    failing_s = 0.0
     yield snapshot
     while True:
         await asyncio.sleep(delay_s)
@@ -261,7 +264,8 @@ async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> A
                 raise
             delay_s = min(2 * delay_s, MAX_BACKOFF_S)
             continue
-        delay_s, failing_s = WATCH_INTERVAL_S, 0.0
+        delay_s = WATCH_INTERVAL_S
+        failing_s = 0.0
         yield snapshot
 
 
@@ -278,7 +282,8 @@ async def _list_executions(
     from hourglass.records.result_text import truncate
     from hourglass.workflow.execution.state import ExecutionStatus
 
-    workflow, since = filters.workflow, filters.since
+    workflow = filters.workflow
+    since = filters.since
     position = None if since is None else ReadPosition.parse(since)
     is_id = workflow is not None and workflow.startswith("0x")
     execution_filter = ExecutionFilter(

@@ -102,13 +102,15 @@ async def stream(
     """
     set_up_lazy_logs(logging.WARNING)
     max_age_s = None if max_age is None else parse_duration_option(max_age, "--max-age")
-    network, chain = context.network, await context.chain()
+    network = context.network
+    chain = await context.chain()
     registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
     sources = Sources(network.aggregators, read_access_token(network), network.names)
     connection = Connection(chain, None, POLL_INTERVAL_S, sources=sources)
     keys = chosen_keys(registered.definition.phases[index], key or None)
-    updates, decimals = None, decimals_of(registered.definition.phases[index])
+    updates = None
+    decimals = decimals_of(registered.definition.phases[index])
     if feed is not None:
         if keyed_plan_of(registered.definition.phases[index]) is not None and keys is None:
             raise invalid_config_error("Choose the keys to push with --key, because each costs gas.")
@@ -165,7 +167,8 @@ def _print_value(
     decimals: int | None = None,
     names: CallNames | None = None,
 ) -> None:
-    signed, calls = proof.signed, None
+    signed = proof.signed
+    calls = None
     if names is not None:
         with suppress(ValueError):
             calls = list(map(names.describe_call, decode_action(signed.value).calls))

@@ -86,7 +86,8 @@ async def print_timeline(
     context: Context, query: TimelineQuery, log_options: Sequence[Path], follow: bool
 ) -> None:
     """Print the current timeline. With `follow`, keep printing until cancelled. Raises ConfigError or ChainError."""
-    network, output = context.network, context.output
+    network = context.network
+    output = context.output
     files = log_files(context.network_file_path, log_options)
     async with open_records(network) as (chain, log, sources):
         with show_progress("Reading the chain, the bus and logs"):
@@ -126,7 +127,8 @@ async def print_timeline(
 
 async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: TimelineQuery) -> BlockNumber:
     """Read the workflow's events as far back as the query requires, and return the head block number."""
-    workflow_id, limit = workflow.workflow_id, query.limit
+    workflow_id = workflow.workflow_id
+    limit = query.limit
     if query.since is not None:
         head = await log.read_since(await _first_block(log.chain, query.since, workflow.definition))
     else:
@@ -149,7 +151,8 @@ async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: Tim
 
 async def _first_block(chain: Chain, since: str, definition: WorkflowDefinition) -> BlockNumber:
     """Return the earliest block whose events may be relevant to entries after `since`."""
-    now, position = (await chain.head()).timestamp, ReadPosition.parse(since)
+    now = (await chain.head()).timestamp
+    position = ReadPosition.parse(since)
     # Go back by the longest phase timeout: aggregators may have new entries for a phase that opened earlier.
     earliest_open = ChainTime(now - max(phase.timeout_s for phase in definition.phases))
     if position is None:

@@ -96,7 +96,8 @@ async def deposit(
     In a project with `funding.deposit`, the amounts are split as `release publish` split them, so that the feeds' gas
     deposit is topped up too. The emptier accounts get more. With --to or --vault, only the vault gets them.
     """
-    account, amount_wei = context.address(to), parse_ether_to_wei(amount)
+    account = context.address(to)
+    amount_wei = parse_ether_to_wei(amount)
     budget_wei = None if per_day is None else parse_ether_to_wei(per_day)
     payer = await context.payer()
     if (budget_wei or 0) > MAX_BUDGET_WEI:
@@ -183,7 +184,9 @@ async def claim(
         raise invalid_config_error("--from-block searches all executions: omit it, or omit EXECUTION.")
     execution_id = None if execution is None else parse_execution_id(execution)
     payer = await context.payer()
-    chain, claims, pending = payer.chain, list[EarnedShare](), list[tuple[AtCostVault, PendingShare]]()
+    chain = payer.chain
+    claims = list[EarnedShare]()
+    pending = list[tuple[AtCostVault, PendingShare]]()
     with show_progress("Finding the shares"):
         gas_price_wei = (await chain.fees()).price_wei
         first = await chain.start_block() if from_block is None else BlockNumber(from_block)
@@ -286,7 +289,8 @@ async def refund(context: AccountContext, execution: ExecutionArgument, vault: V
 
     Anyone may do this for any payer. Exits with 1 if there was nothing to refund.
     """
-    execution_id, payer = parse_execution_id(execution), await context.payer()
+    execution_id = parse_execution_id(execution)
+    payer = await context.payer()
     with show_progress("Querying the fee vault"):
         found = await _find_bill(payer.chain, vault, execution_id, context.output)
     rows = await refund_stream(payer, found) if isinstance(found, StreamBill) else await found.refund(payer)
@@ -390,10 +394,12 @@ async def allow(
     Whoever delivers a result of the account's workflows is then reimbursed for gas, as far as the credit, the limit
     and any daily budget allow. The limit replaces a sponsorship, under which only the budget applies.
     """
-    wei_per_day, spender_text = parse_ether_to_wei(per_day), spender or context.network.chain.deliveries
+    wei_per_day = parse_ether_to_wei(per_day)
+    spender_text = spender or context.network.chain.deliveries
     if spender_text is None:
         raise invalid_config_error("The network file has no `chain.deliveries`: set it, or pass --spender.")
-    spender_address, payer = parse_address_argument(spender_text), await context.payer()
+    spender_address = parse_address_argument(spender_text)
+    payer = await context.payer()
     fee_vault = await find_vault_with_allowances(payer.chain, vault)
     remaining_wei = await allow_spender(payer, fee_vault, spender_address, wei_per_day)
     fields = {

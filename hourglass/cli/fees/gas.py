@@ -62,7 +62,8 @@ async def deposit(
 
     Nothing is paid out until the creator has run `hourglass gas limit` and `hourglass gas cover`.
     """
-    sponsor, wei = context.address(to), parse_ether_to_wei(amount)
+    sponsor = context.address(to)
+    wei = parse_ether_to_wei(amount)
     payer = await context.payer(on_chain)
     await deposit_gas(payer, sponsor, wei)
     await _show(payer.chain, sponsor, context.output)
@@ -190,7 +191,8 @@ async def withdraw(
 
     Exits with 1 if the deposit is empty.
     """
-    recipient, wei = context.address(to), None if amount is None else parse_ether_to_wei(amount)
+    recipient = context.address(to)
+    wei = None if amount is None else parse_ether_to_wei(amount)
     payer = await context.payer(on_chain)
     if not await withdraw_gas(payer, wei, recipient):
         print_note(f"{payer.address} has no gas deposit on chain {payer.chain.chain_id}.")
@@ -227,7 +229,8 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             await GasDeposits(chain, deposits.block, address).account(sponsor)
             for address in EARLIER_GAS_DEPOSITS
         ]
-        account, targets = await deposits.account(sponsor), await deposits.targets(sponsor)
+        account = await deposits.account(sponsor)
+        targets = await deposits.targets(sponsor)
         reserves = {
             address: reserve
             for address in targets

@@ -41,7 +41,8 @@ async def show(
 
     Also shows what the account and its schedules have left in vaults that were replaced.
     """
-    account, config = context.operator(address), context.network.chain
+    account = context.operator(address)
+    config = context.network.chain
     with show_progress("Querying the fee vault"):
         chain = await context.chain()
         fee_vault = await find_vault(chain, vault)
@@ -124,7 +125,8 @@ async def _earnings_fields(vault: AtCostVault, account: Address, first: BlockNum
     """Return no fields for an account that has earned nothing."""
     shares = await find_pending_shares(vault, account, first)
     paid = await read_paid_wei(vault, account, first)
-    withheld, known = await read_withheld_wei(vault, account, first), [share for share in shares if share.wei]
+    withheld = await read_withheld_wei(vault, account, first)
+    known = [share for share in shares if share.wei]
     if unread := sum(share.wei is None for share in shares):
         print_warning(
             f"Pending earnings omit {unread:,} pools, whose operator tables the endpoint cannot supply."
@@ -170,7 +172,8 @@ async def _successor_fields(chain: EvmChain, account: Address) -> dict[str, str]
     """Return the balance that the account has prepared in this release's vault, which the AVS does not use yet."""
     if (successor := await find_successor(chain)) is None:
         return {}
-    standing, is_next = await successor.account(account), await find_next_vault(chain) is not None
+    standing = await successor.account(account)
+    is_next = await find_next_vault(chain) is not None
     if is_next and not standing.budget:
         print_warning(
             f"The AVS is about to switch to the fee vault {successor.address}, in which {account} has no budget. To "

@@ -108,7 +108,8 @@ async def offer(
     so an outage costs you at most `--most`. The workflow must define a timeout for the whole execution. Insure only
     workflows whose definitions you have reviewed and whose operators you trust.
     """
-    deposit_wei, payload = parse_ether_to_wei(deposit), parse_payload(input)
+    deposit_wei = parse_ether_to_wei(deposit)
+    payload = parse_payload(input)
     require_no_event(payload)
     max_insured_wei = deposit_wei // 10 if most is None else parse_ether_to_wei(most)
     payer = await context.payer()
@@ -169,7 +170,8 @@ async def claim(
     execution's insurance. Exits with 1 if nothing is due to the account.
     """
     payer = await context.payer()
-    covers, execution_id = await _find_insurance_contracts(payer, contract), parse_execution_id(execution)
+    covers = await _find_insurance_contracts(payer, contract)
+    execution_id = parse_execution_id(execution)
     await settle_execution(payer, covers, execution_id)
     await _withdraw(payer, covers, None, context.output)
 

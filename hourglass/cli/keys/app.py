@@ -66,7 +66,8 @@ def new(
     output: Output = Format.table,
 ) -> None:
     """Generate a key and write it to a keystore: EIP-2335 for bn254, or Ethereum keystore v3 for ecdsa."""
-    key, form = new_key(kind), DEFAULT_FORMAT[kind]
+    key = new_key(kind)
+    form = DEFAULT_FORMAT[kind]
     password = _read_password(password_file, no_password, keystore, confirm=True)
     write_private_file(keystore, encrypt_keystore(key, form, password))
     _print_public_key(keystore, form, key, output)
@@ -325,7 +326,8 @@ def _read_password(file: Path | None, no_password: bool, keystore: Path, confirm
 def _keystore_row(path: Path) -> dict[str, Any] | None:
     try:
         data = read_key_file(path)
-        form, keystore = detect_format(data), parse_keystore_json(data)
+        form = detect_format(data)
+        keystore = parse_keystore_json(data)
     except ConfigError:
         return None
     key_field = {

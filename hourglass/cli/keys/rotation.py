@@ -17,7 +17,9 @@ async def rotate_key(
     context: Context, new: SecretKey, operator_set: str, operator: str | None, yes: bool, output: Format
 ) -> None:
     """Show the state of the key rotation, perform the next step, and describe the step that follows."""
-    config, operator_address, machine = context.network, context.operator(operator), await context.chain()
+    config = context.network
+    operator_address = context.operator(operator)
+    machine = await context.chain()
     (default_avs,) = await machine.view(machine.machine, machine.state_machine, "avs")
     set_id = parse_operator_set(operator_set, str(default_avs))
     async with open_operator_keys(config.chain, operator_address, set_id) as keys:

@@ -125,7 +125,8 @@ class ReloadWatcher:
     async def _apply_edit(self, spec: str, is_redefined: bool, is_released: bool) -> bool:
         """Validate a workflow, and register it if it has schedules. Return False if the user must act."""
         report, rules = await self._validate(spec)
-        before, now = self._consumers[spec], [phase["consumer"] for phase in report["phases"]]
+        before = self._consumers[spec]
+        now = [phase["consumer"] for phase in report["phases"]]
         self._consumers[spec] = now
         lacks_schedule = self._report_new_schedule(spec, report["starts"], is_released)
         if is_released or MISSING_SET_RULE in rules:
@@ -192,7 +193,8 @@ class ReloadWatcher:
 
     def _report_new_schedule(self, spec: str, starts: int, is_released: bool) -> bool:
         """Print a command and return True if the edit declares a schedule that only the user can create."""
-        before, self._starts[spec] = self._starts.get(spec, 0), starts
+        before = self._starts.get(spec, 0)
+        self._starts[spec] = starts
         if starts <= before or spec in self.schedules:
             return False
         command = f"schedule create {quote(_relative_paths(spec))}"
@@ -213,8 +215,10 @@ class ReloadWatcher:
             print_with_time(f"[red]✗[/red] The edit could not be registered: {escape(stderr.strip())}")
             return False
         created = json.loads(stdout)
-        name, version = escape(created["workflow"]), created["version"]
-        is_new, self._versions[spec] = version != self._versions.get(spec, 1), version
+        name = escape(created["workflow"])
+        version = created["version"]
+        is_new = version != self._versions.get(spec, 1)
+        self._versions[spec] = version
         if is_new:
             print_with_time(f"{name} is now registered as version {version}.")
         elif created["gas used"]:

@@ -40,7 +40,8 @@ async def cancel_outdated(network: NetworkConfig, name: str, schedules: Collecti
     """Cancel and return the executions whose definition is not the workflow's latest. Raises HourglassError."""
     async with open_silent_payer(network) as payer:
         latest = await payer.chain.latest_workflow(payer.address, name)
-        current, starters = latest and latest.definition, {payer.address, *map(Address.parse, schedules)}
+        current = latest and latest.definition
+        starters = {payer.address, *map(Address.parse, schedules)}
         outdated = await find_running(payer, payer.address, name, starters, lambda each: each != current)
         return [execution for execution in outdated if await cancel_if_running(payer, execution)]
 

@@ -153,7 +153,8 @@ def _result_cell(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Te
 def _action_cell(known: Sequence[StatusRow]) -> Text:
     """Return a mark for each check of a `watch`. An action's value is empty if the check found nothing to do."""
     shown = sorted(known, key=lambda row: row["tick"])[-SHOWN_TICKS:]
-    low, high = SPARKLINE_LEVELS[0], SPARKLINE_LEVELS[-1]
+    low = SPARKLINE_LEVELS[0]
+    high = SPARKLINE_LEVELS[-1]
     line = "".join(
         MISSED_TICK_MARK if row["missed"] else low if row["value"] == "0x" else high for row in shown
     )

@@ -255,16 +255,19 @@ def dev(
     if not served:
         warn(f"{Path.cwd()} has no project (hourglass.yaml), so an example workflow runs instead.")
         served = (DEFAULT_WORKFLOW,)
-    given, stakes = parse_assignments(environment or ()), parse_stakes(stake or (), operators)
+    given = parse_assignments(environment or ())
+    stakes = parse_stakes(stake or (), operators)
     settings = DevConfig() if folder is None else load_project(folder).dev
-    secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
+    secrets = parse_secrets(secret or ())
+    mocks = parse_assignments(mock or ())
     index = INDEX_URL.require(index, "--index") if index else find_index(folder)
     doubts: list[str] = []
 
     def preview() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions], int, Outlines | None, list[str]]":
         loaded = [load_workflow(spec) for spec in served]
         doubts.extend(text for each in loaded for text in each._doubts)
-        required, outlines = 0, None
+        required = 0
+        outlines = None
         if folder is not None:
             resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
             resolved, config = replace(resolved, is_local=True), resolved.config

@@ -250,7 +250,8 @@ class ActionMessages:
 
     async def _query_aggregators(self) -> dict[tuple[int, Address], str]:
         """Record the forwarders that aggregators serve, and return the errors of those that refuse."""
-        token, errors = read_access_token(self.network), {}
+        token = read_access_token(self.network)
+        errors = {}
         for workflow, (execution, phases) in list(self._executions.items()):
             for url in self.network.aggregators:
                 reports = await asyncio.to_thread(fetch_records, "feeds", url, execution, token, is_slow=True)
@@ -275,7 +276,8 @@ class ActionMessages:
             await self._describe(chain, log) for log in await read_action_logs(chain, address, first, head)
         ]
         for described in calls:
-            forwarder.actions, forwarder.refusal = forwarder.actions + 1, ""
+            forwarder.actions = forwarder.actions + 1
+            forwarder.refusal = ""
             text = f"{forwarder.subject} has acted on `{forwarder.phase}`: {described}"
             self.print_message(f"[green]✓[/green] {escape(text)}")
         forwarder.next_block = head + 1

@@ -48,7 +48,8 @@ def network_plan(
     from hourglass.testing.price_feed import PRICE_HOSTS
 
     sets = operator_sets_of(workflows) if sets is None else sets
-    plans, default_stakes = [], scale_stakes(tuple(islice(cycle(WEIGHTS), operators)), required_stake)
+    plans = []
+    default_stakes = scale_stakes(tuple(islice(cycle(WEIGHTS), operators)), required_stake)
     for number in range(operators):
         name = f"operator-{number + 1}"
         custom_environment = {key: value.replace("{name}", name) for key, value in environment.items()}

@@ -115,7 +115,8 @@ class LocalProject:
             with suppress(HourglassError, OSError, ValueError):  # a file may be only partly written
                 now = replace(first, config=self._load())
                 changed = {*changed_contracts(self.folder, network.anvil.chain_id, references, now)}
-                before, feeds = first.config.feeds, now.config.feeds
+                before = first.config.feeds
+                feeds = now.config.feeds
                 changed |= {name for name in (*before, *feeds) if before.get(name) != feeds.get(name)}
                 for name in changed - reported:
                     reported.add(name)

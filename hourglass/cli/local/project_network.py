@@ -114,7 +114,8 @@ async def start_project_network(
         raise invalid_config_error(
             f"`operators` is {operators}, but a local network has 1 to {MAX_OPERATORS}."
         )
-    settings, project = load_project(folder), LocalProject(folder, lambda _: None)
+    settings = load_project(folder)
+    project = LocalProject(folder, lambda _: None)
     await asyncio.to_thread(compile_if_changed, folder)
     workflows = [load_workflow(spec) for spec in project.specs]
     running: ProjectNetwork | None = None
@@ -164,7 +165,8 @@ async def serve_mock(current_mock: Callable[[], MockHttp | None]) -> AsyncIterat
             logger.warning("A handler requested %s, but `http` is not set", request.host)
             return web.Response(status=501, text=f"Set `http` to mock {request.host}.")
         transport = mock if isinstance(mock, httpx.AsyncBaseTransport) else httpx.MockTransport(mock)
-        url, body = f"https://{request.host}{request.raw_path}", await request.read()
+        url = f"https://{request.host}{request.raw_path}"
+        body = await request.read()
         # aiohttp logs the traceback of a mock that raises, and responds with 500.
         response = await transport.handle_async_request(
             httpx.Request(request.method, url, headers=request.raw_headers, content=body)

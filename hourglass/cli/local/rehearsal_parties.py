@@ -78,7 +78,8 @@ class Parties:
 
     async def launch(self, required_stake: int) -> NatsServer:
         """Launch an AVS that fits the plan, let all parties join, and start its bus. Raises ConfigError."""
-        plan, (source, destination) = self.plan, self.rehearsal.chains
+        plan = self.plan
+        (source, destination) = self.rehearsal.chains
         port = plan.bus_port or await free_port()
         await self._write_avs_file(port, required_stake)
         print_with_time(
@@ -130,7 +131,8 @@ class Parties:
 
     async def start_nodes(self) -> list[Anvil]:
         """Start the nodes, and return all chains. Raises ConfigError."""
-        source, plan = self.rehearsal.chains[0], self.plan
+        source = self.rehearsal.chains[0]
+        plan = self.plan
         chains = list(self.rehearsal.chains[: plan.chains])
         for chain_id in set(plan.declared_chains).difference(each.chain_id for each in chains):
             chains.append(await self.stack.enter_async_context(Anvil.start(chain_id=chain_id)))
@@ -167,7 +169,8 @@ class Parties:
         return NodeProcess(party, tuple(shlex.split(line)), log)
 
     async def _write_avs_file(self, bus_port: int, required_stake: int) -> None:
-        plan, file = self.plan, self.folder / "avs.yaml"
+        plan = self.plan
+        file = self.folder / "avs.yaml"
         # An operator has the same stake in every strategy of the mocks, and a table adds them up.
         count = max(1, -(-required_stake // (total := OPERATOR_STAKE * len(plan.operators))))
         if count > MAX_STRATEGIES:
@@ -196,7 +199,8 @@ class Parties:
 
     def _create_signing_keys(self, operator: str) -> None:
         """Create the keys in advance, because `avs join` would spend seconds on each keystore's encryption."""
-        folder, password = NodeFolder.make(self.folder, operator), secrets.token_urlsafe()
+        folder = NodeFolder.make(self.folder, operator)
+        password = secrets.token_urlsafe()
         folder.write_secret("keystore.password", password)
         for number in set(self.plan.operator_sets).difference(self.plan.ecdsa_sets):
             key = SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))

@@ -43,7 +43,8 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 OWNER, OWNER_KEY = MORE_ACCOUNTS["payer"], "payer/account.key"
 """The account that stands for the multisig in a project's `owners`. It has no other role in the AVS."""
-STORY_ACCOUNTS, STORY_WEI = 9, 10**22
+STORY_ACCOUNTS = 9
+STORY_WEI = 10**22
 POLL_S, PATIENCE_S, PATIENCE_BLOCKS = 2.0, 30.0, 10
 """A service has this long, and this many blocks, to recover from a problem, and to act after the story."""
 
@@ -58,9 +59,11 @@ async def run_rehearsal(
         resolved = await plan(await stack.enter_async_context(serve_example_prices(prices=project.prices)))
         folder = stack.enter_context(temporary_folder())
         rehearsal = await stack.enter_async_context(start_rehearsal(port=resolved.chain_port))
-        parties, source = Parties(stack, folder, rehearsal, resolved), rehearsal.chains[0]
+        parties = Parties(stack, folder, rehearsal, resolved)
+        source = rehearsal.chains[0]
         bus = await parties.launch(required_stake)
-        network, first_block = load_network(parties.network_file), await source.head_number()
+        network = load_network(parties.network_file)
+        first_block = await source.head_number()
         owner = OWNER.address.rjust(WORD_BYTES, b"\0")
         await source.request(
             "anvil_setStorageAt", network.chain.state_machine, OWNER_SLOT, f"0x{owner.hex()}"
@@ -98,7 +101,8 @@ async def run_rehearsal(
 
 async def _deploy(parties: Parties, project: LocalProject) -> LocalChain:
     """Deploy the project's contracts, run `prepare`, and return the story's chain."""
-    config, (source, destination) = load_project(project.folder), parties.rehearsal.chains
+    config = load_project(project.folder)
+    (source, destination) = parties.rehearsal.chains
     # anvil's own accounts belong to the parties, whose nonces a story must not use.
     accounts = (MORE_ACCOUNTS["author"].address, *(new_account().address for _ in range(STORY_ACCOUNTS)))
     for account in accounts:
@@ -117,7 +121,8 @@ async def _deploy(parties: Parties, project: LocalProject) -> LocalChain:
 
 async def _publish(parties: Parties, project: LocalProject) -> int:
     """Publish the release, take the steps that it leaves to others, and return the deposits in wei."""
-    funding, workflows = load_project(project.folder).funding, load_workflows(project.folder)
+    funding = load_project(project.folder).funding
+    workflows = load_workflows(project.folder)
     line = "release publish --yes" + " --deposit 1" * (funding.deposit is None and funding.schedules is None)
     print_with_time(
         f"The author publishes. Policies admit the release after {POLICY_DELAY_S} s, not after their `delay`."
@@ -160,10 +165,13 @@ async def await_effects(
     monitor: ServiceMonitor, story: asyncio.Task[None], patience_s: float
 ) -> list[ServiceHealth]:
     """Return the verdicts once the story has ended and every service has acted, or the patience has run out."""
-    clock, blocked_at, ended_at = asyncio.get_running_loop().time, inf, inf
+    clock = asyncio.get_running_loop().time
+    blocked_at = inf
+    ended_at = inf
     while True:
         await asyncio.sleep(POLL_S)
-        has_ended, healths = story.done(), await monitor.read()
+        has_ended = story.done()
+        healths = await monitor.read()
         is_blocked = any(each.state is ServiceState.UNHEALTHY for each in healths)
         blocked_at = min(blocked_at, clock()) if is_blocked else inf
         # A failing first phase counts as a problem only after a while, and its timeout bounds this wait.

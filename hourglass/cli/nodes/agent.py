@@ -66,7 +66,8 @@ class SettingsFile:
             content = self.path.read_bytes()
         except OSError:
             return None
-        previous, self._previous = self._previous, content
+        previous = self._previous
+        self._previous = content
         # Wait until the file is stable for one poll: half of `delay_s: 24h` is also valid.
         if content != previous or content == self._applied:
             return None
@@ -75,9 +76,11 @@ class SettingsFile:
         except Exception:
             if content == self._failed:
                 return None
-            self._applied, self._failed = None, content
+            self._applied = None
+            self._failed = content
             raise
-        self._applied, self._failed = content, None
+        self._applied = content
+        self._failed = None
         self.latest = config.releases or self.latest.model_copy(update={"creators": ()})
         register_secrets_for_redaction(self.latest)
         return self.latest

@@ -60,7 +60,8 @@ UrlOption = Annotated[
         help="Read from a running agent's status API (`api`) instead of the settings file. Works on any machine.",
     ),
 ]
-SILENCE_TIMEOUT_S, TOTAL_TIMEOUT_S = 30.0, 90.0
+SILENCE_TIMEOUT_S = 30.0
+TOTAL_TIMEOUT_S = 90.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +123,8 @@ class RemoteAgent:
 
 def _parse_announcement(row: Mapping[str, Any]) -> Announcement:
     """Return the announcement without its size and mirrors, which the status omits."""
-    creator, digest = Address.parse(row["creator"]), parse_digest(row["digest"])
+    creator = Address.parse(row["creator"])
+    digest = parse_digest(row["digest"])
     return Announcement(creator, str(row["project"]), digest, 0, (), ChainTime(int(row["announced_at"])))
 
 
@@ -201,7 +203,8 @@ def reject(digest: DigestArgument, config: ConfigFile = None, creator: CreatorOp
 
     The command needs neither the chain nor the bus. Without --creator, it applies to all accepted creators.
     """
-    setting, rejected = releases_setting(_load(config)), parse_digest(digest)
+    setting = releases_setting(_load(config))
+    rejected = parse_digest(digest)
     accepted = [Address.parse(entry.address) for entry in setting.creators]
     creators = accepted if creator is None else [parse_address_argument(creator)]
     if not creators:
@@ -295,7 +298,8 @@ async def _bundles(release: KnownRelease, bundles: Bundles) -> tuple[Bundle | No
 
 
 def _verdict(release: ReleaseReport, old: Bundle | None, new: Bundle) -> str:
-    added, cause = new_permissions(old, new), release.state.detail if release.state.status in WAITING else ""
+    added = new_permissions(old, new)
+    cause = release.state.detail if release.state.status in WAITING else ""
     return "\n".join(
         (
             f"Release 0x{new.digest.hex()}",

@@ -49,6 +49,7 @@ def _test_notifications(node: NodeType, now: float) -> Iterator[Notification]:
         "summary": f"This is a test of the alerts of an {node.value}.",
         "description": "Nothing is wrong. No action is needed.",
     }
-    alert, key = Alert(labels, texts, since=now, last_true_at=now, fired_at=now), frozenset(labels.items())
+    alert = Alert(labels, texts, since=now, last_true_at=now, fired_at=now)
+    key = frozenset(labels.items())
     yield Notification({key: alert}, {})
     yield Notification({}, {key: replace(alert, resolved_at=now)})

@@ -95,7 +95,8 @@ async def slashes(
     rows = [slash_fields(slash, now) for slash in found]
     payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
     record = await slashed.record()
-    executed, changes = list(map(_executed_fields, record.slashes)), await _change_rows(slashed, record)
+    executed = list(map(_executed_fields, record.slashes))
+    changes = await _change_rows(slashed, record)
     if not (executed or changes or payouts or slashed.unreadable):
         slashed.require_terms()
     if context.output is Format.json:
@@ -131,7 +132,8 @@ async def _change_rows(slashed: SlashedSet, record: SlashRecord) -> list[dict[st
         for change in record.changes
     ]
     for pending in slashed.exposures[1:]:
-        slasher, head = pending.slasher, await slashed.chain.head()
+        slasher = pending.slasher
+        head = await slashed.chain.head()
         _, time = await read_leave_deadline(slashed.chain, slasher.scope.manager, head, pending.from_block)
         rows.append(
             {
@@ -208,7 +210,8 @@ async def submit(context: AccountContext, file: EvidenceFile, judge: JudgeOption
     """
     evidence = _read_evidence(file)
     evidence.check(default_backend())
-    address, payer = _judge_address(context, judge), await context.payer()
+    address = _judge_address(context, judge)
+    payer = await context.payer()
     if (receipt := await submit_evidence(payer, address, evidence)) is None:
         context.show_record({"operator": str(evidence.operator), "judged": "before, for this very slot"})
         raise typer.Exit(Exit.FAILED)
@@ -233,7 +236,8 @@ async def commit(
             "slashed: add it, restart the agent, and run this command again."
         )
     operator = await _resolve_operator_address(settings)
-    address, payer = _judge_address(context, judge), await context.payer()
+    address = _judge_address(context, judge)
+    payer = await context.payer()
     committed_at = await commit_operator(payer, address, operator, partial(require_consent, yes=yes))
     context.show_record(
         {"operator": str(operator), "committed": committed_at and format_timestamp(committed_at)}

@@ -179,7 +179,8 @@ async def _read_ended_attempts(
     if workflow is not None:
         found = await ended.phases(await find_versions(chain, network, *workflow))
     else:
-        found, mailbox = await ended.phases(None), await open_mailbox(chain, network.chain)
+        found = await ended.phases(None)
+        mailbox = await open_mailbox(chain, network.chain)
         found += [] if mailbox is None else await ended.read_task_attempts(mailbox)
     for (operator_set, reason), number in ended.unreadable.items():
         print_note(f"Skipped {number} phase attempts of operator set {operator_set}. {reason.summary}")

@@ -115,7 +115,8 @@ async def signers(
     Exits with 1 if a pending ruling cites this certificate, but names an operator that did not sign it or a value
     for which nobody can be slashed.
     """
-    source, chain = await context.chain(), await context.chain(on_chain)
+    source = await context.chain()
+    chain = await context.chain(on_chain)
     if feed and (workflow or creator or payload):
         raise invalid_config_error("--feed identifies the stream: omit --workflow, --creator and --input.")
     address = parse_address_argument(feed) if feed else None
@@ -132,7 +133,8 @@ async def signers(
         signed = await with_orphaned_block(source, signed, cited, child)
     elif orphaned_child is not None:
         raise invalid_config_error("--orphaned-child needs its parent: also pass --orphaned-block.")
-    claim, table = signed.claim, signed.table
+    claim = signed.claim
+    table = signed.table
     slashed = await connect_slashed_set(context, claim.operator_set)
     await slashed.require_current_powers()
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
@@ -198,7 +200,8 @@ async def _value_fields(source: EvmChain, claim: Signable, feed: FeedIdentity | 
 async def _build_search(
     context: AccountContext, workflow: str | None, creator: str | None, payload: str
 ) -> CertificateSearch:
-    source, reports = await context.chain(), context.network.chain.reports
+    source = await context.chain()
+    reports = context.network.chain.reports
 
     async def accepted_quorum(chain_id: int) -> tuple[OperatorSetId, BasisPoints]:
         remote = await context.chain(chain_id)
@@ -329,7 +332,8 @@ def _call_fields(claim: Signable) -> dict[str, Any]:
 
 def _select(findings: Findings, submission: str, message_hash: str | None) -> SignedValue:
     """Return the only value, or the one with this hash. An alarm usually shares a transaction with its action."""
-    found, failures = list(findings.values.values()), findings.failures
+    found = list(findings.values.values())
+    failures = findings.failures
     if failures and not found and isinstance(failures[0], HourglassError):
         raise failures[0]
     by_hash = {"0x" + signed.claim.message_hash.hex(): signed for signed in found}

@@ -20,7 +20,8 @@ async def connect_slashed_set(
     context: Context, key: OperatorSetId, cache: LogCache | None = None
 ) -> SlashedSet:
     """Connect to an operator set's stake chain until the command ends. Raises ConfigError or ChainError."""
-    source, stack = await context.chain(), await context.enter_resource(AsyncExitStack())
+    source = await context.chain()
+    stack = await context.enter_resource(AsyncExitStack())
     return await SlashedSet.connect(source, context.network.chain, key, stack, context.progress, cache)
 
 

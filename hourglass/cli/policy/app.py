@@ -150,7 +150,8 @@ async def allow_starter(
     Once a policy has listed a starter, its consumers accept only listed starters, and no longer the creator's. The
     command refuses a starter that passes on the results of every version of another workflow.
     """
-    account, payer = parse_address_argument(starter), await context.payer(on_chain)
+    account = parse_address_argument(starter)
+    payer = await context.payer(on_chain)
     policy = await require_policy(payer.chain, address)
     step = await set_policy_starter(payer, policy, account, context.chain, allowed=not remove)
     fields = {"policy": str(policy.address), "starter": str(account), "allowed": not remove}

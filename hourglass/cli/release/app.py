@@ -81,7 +81,8 @@ class SwitchArguments:
         from hourglass.operations.releases.switching import SwitchOptions
 
         sources = (parse_address_argument(text) for text in self.trigger_source or () if text != "none")
-        wait, addresses = self.wait and not is_for_safe(), tuple(sources) if self.trigger_source else None
+        wait = self.wait and not is_for_safe()
+        addresses = tuple(sources) if self.trigger_source else None
         return SwitchOptions(wait, self.timeout_s, self.force, addresses, self.max_fee, self.skip_policies)
 
 
@@ -393,7 +394,8 @@ async def withdraw(
     from hourglass.cli.release.status import load_history
     from hourglass.operations.releases.withdrawing import withdraw_release
 
-    payer, history = await context.payer(), await load_history(context, None)
+    payer = await context.payer()
+    history = await load_history(context, None)
     entry = history.find(digest)
     receipt = await withdraw_release(
         payer, history, entry.digest, partial(require_consent, yes=yes), force=force

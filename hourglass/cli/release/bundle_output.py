@@ -20,7 +20,8 @@ from hourglass.settings.usage_errors import file_errors, invalid_config_error
 
 def write_bundle(bundle: Bundle, file: Path, folder: Path) -> None:
     """Save the archive. Raises ConfigError if that fails, or if the file would change the project's next bundle."""
-    root, target = folder.resolve(), file.resolve()
+    root = folder.resolve()
+    target = file.resolve()
     if target.is_relative_to(root) and would_select(target.relative_to(root), load_project(root).release):
         raise invalid_config_error(
             f"{file} would be part of the next bundle: write to dist/release.tar instead."
@@ -77,12 +78,14 @@ def show_bundle(bundle: Bundle, output: Format) -> None:
 
 def verify_project(digest: str, bundle_file: Path | None, output: Format) -> bool:
     """Rebuild the current project, print the outcome, and return True if the digests match."""
-    expected, folder = parse_digest(digest), require_project()
+    expected = parse_digest(digest)
+    folder = require_project()
     published = None if bundle_file is None else _read_bundle(bundle_file, expected)
     project = load_project(folder)
     manifest = None if published is None else published.manifest
     verdict = verify_source(folder, expected, project.workflows, project.release, manifest)
-    built, matches = verdict.bundle, verdict.matches
+    built = verdict.bundle
+    matches = verdict.matches
     by_rules = "" if verdict.rules == CURRENT_RULES else f" by the rules of Hourglass {verdict.rules.version}"
     for warning in verdict.warnings():
         print_error(warning, label="Warning:")

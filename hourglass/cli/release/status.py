@@ -52,7 +52,8 @@ def show_list(history: ReleaseHistory, output: Format) -> None:
 async def show_status(context: Context, history: ReleaseHistory, digest: str | None, output: Format) -> None:
     """Print the readiness of one release, or of all, newest first."""
     entries = history.announcements[::-1] if digest is None else (history.find(digest),)
-    chain, network = await context.chain(), context.network
+    chain = await context.chain()
+    network = context.network
     is_readable = True
     try:
         quorums = [await read_quorums(chain, _definitions(history, entry)) for entry in entries]
@@ -60,7 +61,8 @@ async def show_status(context: Context, history: ReleaseHistory, digest: str | N
         if error.reason not in (Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED):
             raise
         print_warning(f"The operators' readiness is unknown. {error}")
-        quorums, is_readable = [() for _ in entries], False
+        quorums = [() for _ in entries]
+        is_readable = False
     operators = operators_of(quorum for needed in quorums for quorum in needed)
     sets = [quorum.operator_set for needed in quorums for quorum in needed]
     notes = await read_from_bus(

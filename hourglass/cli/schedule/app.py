@@ -180,7 +180,8 @@ async def create(
             raise invalid_config_error(
                 f"{workflow} has no schedule: write `{name}.every(…)` in its file, or use --every."
             )
-        name, starts = loaded.name, WorkflowStartRules.from_workflow(loaded)
+        name = loaded.name
+        starts = WorkflowStartRules.from_workflow(loaded)
     else:
         end_time = None if ends is None else ends.replace(tzinfo=ends.tzinfo or UTC)
         name = load_workflow(workflow).name if ".py" in workflow or ":" in workflow else workflow
@@ -311,8 +312,10 @@ async def list_(
 @app.command(name="show")
 async def show_(context: AccountContext, address: ScheduleAddress) -> None:
     """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
-    chain, config = await context.chain(), context.network.chain
-    schedules, deliveries = await require_schedules(chain, config), await open_deliveries(chain, config)
+    chain = await context.chain()
+    config = context.network.chain
+    schedules = await require_schedules(chain, config)
+    deliveries = await open_deliveries(chain, config)
     found = await await_with_progress(
         "Querying the chain", diagnose_schedule(schedules, parse_address_argument(address), deliveries)
     )
@@ -357,7 +360,8 @@ async def deposit(
     amount: Annotated[str, typer.Argument(help="The amount in ether.")],
 ) -> None:
     """Add ether to a schedule's deposit, or to its owner's balance if that pays for it. Any account may do this."""
-    account, schedule = await open_schedule_account(await context.payer()), parse_address_argument(address)
+    account = await open_schedule_account(await context.payer())
+    schedule = parse_address_argument(address)
     recipient = await add_funds(account, schedule, ETHER.parse_amount(amount, "AMOUNT"))
     if recipient == schedule:
         print_note("The amount was added.")
@@ -408,9 +412,12 @@ async def delete(context: NoteContext, address: ScheduleAddress, cancel: CancelO
     Your balance in the fee vault stops sponsoring the schedule. The command lists the refunds that are still to come,
     with their dates. Run it again to collect them. To stop a whole service, use `hourglass release close`.
     """
-    account, schedule = await open_schedule_account(await context.payer()), parse_address_argument(address)
+    account = await open_schedule_account(await context.payer())
+    schedule = parse_address_argument(address)
     ended = await end_schedule(account, schedule, cancels=cancel)
-    funds, pending, vault = ended.funds, ended.pending, ended.sponsoring_vault
+    funds = ended.funds
+    pending = ended.pending
+    vault = ended.sponsoring_vault
     amounts = [
         (await read_currency(account.chain, token)).format_amount(each) for token, each in funds.items()
     ]
@@ -435,7 +442,8 @@ async def delete(context: NoteContext, address: ScheduleAddress, cancel: CancelO
 
 async def _read_renewals_without_key(context: AccountContext, workflow: str | None) -> RenewalAccount:
     """Return the renewal account of the only creator that fits, and warn if it would not cover the workflow."""
-    chain, network = await context.chain(), context.network
+    chain = await context.chain()
+    network = context.network
     factory = require_renewals(chain, network)
     creator = await find_only_creator(factory.schedules, workflow)
     if (account := await factory.account_of(creator)) is None:

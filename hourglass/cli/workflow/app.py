@@ -343,7 +343,8 @@ async def execute(
     from hourglass.cli.workflow.executing import follow_execution, start_execution
     from hourglass.operations.insurance.executions import start_insured_execution
 
-    payload, cover_wei = parse_payload(input), 0 if cover is None else parse_ether_to_wei(cover)
+    payload = parse_payload(input)
+    cover_wei = 0 if cover is None else parse_ether_to_wei(cover)
     payer = await context.payer()
     creator_address = context.address(creator)
     if cover_wei:

@@ -20,7 +20,8 @@ async def deliver_result(
     context: Context, execution_id: ExecutionId, phase: str, chain_id: int | None, gas_limit: int | None
 ) -> dict[str, Any]:
     """Deliver a phase's result on the source chain, or on a destination chain with a report from an aggregator."""
-    source, network = await context.payer(), context.network
+    source = await context.payer()
+    network = context.network
     if chain_id is None:
         return _delivery_fields(await deliver_on_source(source, execution_id, phase, gas_limit))
 

@@ -125,7 +125,9 @@ async def review_workflow(
     spec: str, triggers: tuple[Address, ...], creator: str | None, network: NetworkConfig | None
 ) -> WorkflowReview:
     """Load and review a workflow, with on-chain checks if a network is given. Raises ConfigError or ChainError."""
-    name, folder, modules = spec, find_spec_project(spec), set(sys.modules)
+    name = spec
+    folder = find_spec_project(spec)
+    modules = set(sys.modules)
     try:
         project = ProjectConfig() if folder is None else load_project(folder)
         if folder is not None:
@@ -205,8 +207,10 @@ async def _review_stakes(
 
 def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tariff: Tariff) -> WorkflowReview:
     assert review.definition is not None
-    month, funding = estimate_month(review.definition, workflow.schedules, tariff), None
-    services, online = [Service.of(workflow, review.definition)], review.network_review
+    month = estimate_month(review.definition, workflow.schedules, tariff)
+    funding = None
+    services = [Service.of(workflow, review.definition)]
+    online = review.network_review
     if online is None:
         funding = review_funding(spec, forecast(services, tariff, ASSUMED_BASE_FEE_WEI), 0, None)
     elif not online.can_sponsor_schedules and WorkflowStartRules.from_workflow(workflow):
@@ -490,7 +494,8 @@ def print_review(report: WorkflowReview) -> None:
             out.print(line)
     if report.rules is not None:
         _print_missing_protections(report.rules)
-    errors, warnings = report.count("error"), report.count("warning")
+    errors = report.count("error")
+    warnings = report.count("warning")
     own = (each for each in report.findings if each.severity is Severity.WARNING and each.phase is not None)
     counts = Counter(replace(each, phase=None) for each in own).values()
     shared = "".join(f" One warning counts for {count} phases." for count in counts if count > 1)

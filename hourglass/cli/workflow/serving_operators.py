@@ -67,7 +67,8 @@ async def query_serving_operators(
     operator_sets: Iterable[OperatorSetId] = (),
 ) -> ServingStatus:
     """Query the bus to find out which of these operators' agents serve the workflow. Raises BusError."""
-    notes, digest = await read_agent_notes(bus, members, operator_sets), release_of(definition)
+    notes = await read_agent_notes(bus, members, operator_sets)
+    digest = release_of(definition)
     expected_hash = definition_hash(definition)
 
     def is_serving(metadata: Mapping[str, str] | None) -> bool | None:
@@ -90,7 +91,8 @@ def evaluate_serving_stake(
 
     `sets` holds the operator set of each phase. Agents that do not report their workflows count as serving.
     """
-    findings, by_phase = [], list(sets)
+    findings = []
+    by_phase = list(sets)
     for operator_set, table in tables.items():
         if table is None or not any(table.total_weights):
             continue

@@ -118,7 +118,8 @@ async def build_approval_typed_data(
 
 def _submit_approval(network: NetworkConfig, target: TargetPhase, approval: bytes) -> None:
     """Submit an approval to the first aggregator that accepts it. Raises ConfigError if none does."""
-    token, errors = read_access_token(network), list[str]()
+    token = read_access_token(network)
+    errors = list[str]()
     for url in network.aggregators:
         error = send_approval(url, target.execution_id, target.phase_index, approval, token)
         if not error:
@@ -139,7 +140,8 @@ async def _verify_wallet_approval(
     chain: EvmChain, target: TargetPhase, wallet: WalletSignature
 ) -> tuple[Address, bytes]:
     """Verify a wallet's signature, and return its signer and approval. Raises ConfigError."""
-    digest, approval = approval_digest(approval_slot(chain, target)), normalize_signature(wallet.signature)
+    digest = approval_digest(approval_slot(chain, target))
+    approval = normalize_signature(wallet.signature)
     recovered = recover_signer(digest, approval)
     advice = f"Sign the output of --typed-data for attempt {target.view.attempt}, as typed data (EIP-712)."
     listed = {signer for condition in multisig_conditions(target.definition) for signer in condition.signers}
@@ -200,7 +202,8 @@ def read_approvals(path: Path) -> tuple[bytes, ...]:
 
 def _split_entries(text: str) -> Iterator[object]:
     """Yield the hex strings and JSON values in the text, which are separated by whitespace."""
-    decoder, rest = json.JSONDecoder(), APPROVE_OUTPUT_LABELS.sub("", text).strip()
+    decoder = json.JSONDecoder()
+    rest = APPROVE_OUTPUT_LABELS.sub("", text).strip()
     while rest:
         if rest.startswith("0x"):
             entry: object = rest.split(None, 1)[0]

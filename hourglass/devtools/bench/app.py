@@ -54,7 +54,8 @@ def peers(
     Both methods process the same attestations. The upstream aggregator makes two contract calls per attestation and
     verifies each signature individually.
     """
-    sizes, title = _parse_int_list(operators, "--operators"), _import_benchmark("certify").COMPARED
+    sizes = _parse_int_list(operators, "--operators")
+    title = _import_benchmark("certify").COMPARED
     _show(
         output,
         title.format(runs=runs),
@@ -270,7 +271,8 @@ def stream(
     if not chosen and operators < 3:
         raise typer.BadParameter("Expected at least 3, because one operator stops.", param_hint="--operators")
     common = seconds, block_time, operators
-    local, virtual = "Streaming on a local network", "Streaming on virtual time"
+    local = "Streaming on a local network"
+    virtual = "Streaming on virtual time"
     if load is not None:
         _show(output, "Overload", local, "overload", _parse_int_list(load, "--load"), capacity, *common)
     elif set_sizes is not None:
@@ -301,7 +303,8 @@ def stream(
             output, "Streams", virtual, "distant_network.measure_stream", agents_s, operators, absent, seconds
         )
     elif keys is not None:
-        sizes, room = _parse_int_list(keys, "--keys"), keys_that_fit(operators, has_tolerance=True)
+        sizes = _parse_int_list(keys, "--keys")
+        room = keys_that_fit(operators, has_tolerance=True)
         if max(sizes) > room:
             raise typer.BadParameter(
                 f"{operators} operators have room for 1 to {room} keys.", param_hint="--keys"
@@ -481,7 +484,8 @@ def rpc(
     elif monitors is None:
         _show(output, "RPC requests", "Running idle nodes on virtual time", "rpc", hours)
     else:
-        counts, title = _parse_int_list(monitors, "--monitors"), "An aggregator's RPC requests"
+        counts = _parse_int_list(monitors, "--monitors")
+        title = "An aggregator's RPC requests"
         _show(output, title, "Running monitors on virtual time", "rpc.measure_monitors", counts, hours)
 
 

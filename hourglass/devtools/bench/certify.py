@@ -99,7 +99,8 @@ class OperatorSetFixture:
         self, slot: Slot, inputs: InputsHash, result: bytes, message: MessageHash
     ) -> list[Attestation]:
         """Return every operator's attestation of a result, whose message hash is `message`."""
-        operator_set, timestamp = self.table.operator_set, self.table.reference_timestamp
+        operator_set = self.table.operator_set
+        timestamp = self.table.reference_timestamp
         return [
             Attestation(slot, operator_set, operator, inputs, timestamp, result, signature)
             for operator, signature in self.sign(self.table.digest(message), default_backend()).items()
@@ -238,7 +239,8 @@ def _min_cpu_time_ms(cases: Sequence[Case], run: Callable[[Case], object]) -> fl
     return best * 1000
 
 
-NOW, TIMEOUT_S = ChainTime(1_700_000_100), 600
+NOW = ChainTime(1_700_000_100)
+TIMEOUT_S = 600
 PAYLOAD = b"payload"
 
 
@@ -255,7 +257,8 @@ class _MockSessionIO:
 
     async def publish(self, _subject: str, _data: bytes, _traceparent: str | None = None) -> None:
         """Respond to the aggregator's first request with all of the prepared attestations."""
-        answers, self.answers = self.answers, ()
+        answers = self.answers
+        self.answers = ()
         for subject, data in answers:
             self.on_message(subject, data)
 
@@ -277,7 +280,8 @@ async def measure_answers(sizes: Sequence[int], runs: int) -> list[dict[str, Any
     for size in sizes:
         members = generate_operators(default_backend(), size)
         taken = [await _time_one_phase(members) for _ in range(runs + 1)][1:]
-        wall, cpu = [wall_ms for wall_ms, _ in taken], [cpu_ms for _, cpu_ms in taken]
+        wall = [wall_ms for wall_ms, _ in taken]
+        cpu = [cpu_ms for _, cpu_ms in taken]
         rows.append(
             {
                 "operators": size,
@@ -312,7 +316,8 @@ async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:
         SessionDependencies(cast(Any, edges), edges.send, account, default_backend()),
         StepTimes(),
     )
-    began, used = time.perf_counter(), time.process_time()
+    began = time.perf_counter()
+    used = time.process_time()
     driver.put(SessionOpened())
     driver.put(ChainTimeAdvanced(NOW))
     running = asyncio.create_task(driver.run())
@@ -324,12 +329,15 @@ async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:
 
 
 def _build_attempt_context(members: OperatorSetFixture) -> AttemptContext:
-    table, me = members.table, address_of(secrets.token_bytes(WORD_BYTES))
+    table = members.table
+    me = address_of(secrets.token_bytes(WORD_BYTES))
     execution = ExecutionId(secrets.token_bytes(WORD_BYTES))
     machine = Address(secrets.token_bytes(ADDRESS_BYTES))
     slot = ObservationSlot(ChainId(31_337), machine, execution, PhaseIndex(0), Attempt(1), Tick(0))
-    inputs, ends = inputs_hash(PAYLOAD, ()), ChainTime(NOW + TIMEOUT_S)
-    operator_set, timestamp = table.operator_set, table.reference_timestamp
+    inputs = inputs_hash(PAYLOAD, ())
+    ends = ChainTime(NOW + TIMEOUT_S)
+    operator_set = table.operator_set
+    timestamp = table.reference_timestamp
     started = PhaseStarted(execution, PhaseIndex(0), Attempt(1), operator_set, timestamp, ends, inputs)
     phase = PhaseDefinition(
         "answer", PhaseType.IMMEDIATE, TIMEOUT_S, (), b"", operator_set.number, b"", 0, BasisPoints(6_667)
@@ -344,7 +352,8 @@ COMPARED = (
     "Hourglass's own code, its second signature on each response, the message bus and the submission."
 )
 SLA_S = 120
-MAILBOX, VERIFIER = "TaskMailbox", "OperatorTable"
+MAILBOX = "TaskMailbox"
+VERIFIER = "OperatorTable"
 
 
 @dataclass(frozen=True, slots=True)
@@ -398,9 +407,12 @@ async def deploy_contracts() -> AsyncIterator[Contracts]:
 def attest_new_task(members: OperatorSetFixture, contracts: Contracts) -> AttestedTask:
     """Create a task and sign an attestation for every operator. This setup is not timed."""
     table = members.table
-    task, result = TaskHash(secrets.token_bytes(WORD_BYTES)), secrets.token_bytes(WORD_BYTES)
-    mailbox, me = contracts.addresses[MAILBOX], contracts.anvil.accounts[0].address
-    timestamp, deadline = table.reference_timestamp, ChainTime(SLA_S)
+    task = TaskHash(secrets.token_bytes(WORD_BYTES))
+    result = secrets.token_bytes(WORD_BYTES)
+    mailbox = contracts.addresses[MAILBOX]
+    me = contracts.anvil.accounts[0].address
+    timestamp = table.reference_timestamp
+    deadline = ChainTime(SLA_S)
     started = as_phase_started(TaskCreated(me, task, table.operator_set, timestamp, me, 0, deadline, b""))
     slot = task_slot(ChainId(contracts.anvil.chain_id), mailbox, task)
     phase = build_task_phase_definition(table.operator_set, SLA_S, BasisPoints(FULL_BASIS_POINTS))
@@ -412,7 +424,8 @@ def attest_new_task(members: OperatorSetFixture, contracts: Contracts) -> Attest
 
 async def certify_like_upstream(attested_task: AttestedTask, contracts: Contracts) -> Certificate:
     """Build a certificate as upstream Hourglass does: fetch the digest and verify each signature on arrival."""
-    table, backend = attested_task.table, default_backend()
+    table = attested_task.table
+    backend = default_backend()
     signatures: dict[Address, G1Point] = {}
     for attestation in attested_task.attestations:
         message_hash = await contracts.call(
@@ -458,7 +471,8 @@ async def _compare_with_upstream(size: int, runs: int, contracts: Contracts) -> 
         attested_task = attest_new_task(members, contracts)
         for is_stock in (True, False) if run % 2 else (False, True):
             hash_to_g1.cache_clear()  # a real aggregator has not cached the digest's curve point
-            began, used = time.perf_counter(), time.process_time()
+            began = time.perf_counter()
+            used = time.process_time()
             if is_stock:
                 await certify_like_upstream(attested_task, contracts)
             else:

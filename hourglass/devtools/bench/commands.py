@@ -88,7 +88,8 @@ def _cpu_ms(command: tuple[str, ...], environment: Mapping[str, str], is_node: b
     errors = subprocess.STDOUT if is_node else None
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=errors) as process:
         assert process.stdout is not None
-        output, is_ready = b"", False
+        output = b""
+        is_ready = False
         for line in process.stdout:
             output += line
             if is_ready := is_node and line.startswith(READY_LINE):

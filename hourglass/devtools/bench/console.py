@@ -174,7 +174,8 @@ async def _time_pages(
     rows = []
     async with aiohttp.ClientSession() as session:
         for name, address in pages.items():
-            durations_ms, size = [], 0
+            durations_ms = []
+            size = 0
             with measure_loop_stalls() as stops:
                 for _ in range(warm_up + visits):
                     began = time.perf_counter()
@@ -200,17 +201,21 @@ def add_largest_execution(node: AggregatorNode, operators: int) -> ExecutionId:
     """Add an execution with 64 phases to an aggregator's state. Each phase depends on all earlier phases. Half of the
     phases are in progress.
     """
-    source, me, head = node.phases.source, node.edges.account.address, node.head
+    source = node.phases.source
+    me = node.edges.account.address
+    head = node.head
     assert isinstance(source, PhaseSource)
     assert head is not None
     workflow = WorkflowId(secrets.token_bytes(WORD_BYTES))
     execution = ExecutionId(secrets.token_bytes(WORD_BYTES))
-    definition, table = _build_definition(), _build_operator_table(operators)
+    definition = _build_definition()
+    table = _build_operator_table(operators)
     source.definitions.put(workflow, definition)
     source.history.add(head.number, WorkflowExecutionStarted(execution, workflow, me, PAYLOAD))
     for number, defined in enumerate(definition.phases):
         attempt_key = execution, PhaseIndex(number), Attempt(1)
-        ends, inputs = ChainTime(head.timestamp + TIMEOUT_S), InputsHash(bytes(WORD_BYTES))
+        ends = ChainTime(head.timestamp + TIMEOUT_S)
+        inputs = InputsHash(bytes(WORD_BYTES))
         started = PhaseStarted(*attempt_key, table.operator_set, table.reference_timestamp, ends, inputs)
         source.history.add(head.number, started)
         source.history.add(head.number, PhaseCompleted(*attempt_key, Round(0), PAYLOAD, 9, 10, me))
@@ -243,7 +248,8 @@ def _build_operator_table(operators: int) -> EcdsaOperatorTable:
 
 def _feed_responses(driver: SessionDriver, table: EcdsaOperatorTable) -> None:
     """Give the aggregator one response from every operator, either an attestation or a refusal."""
-    terms, reason = driver.session.terms, Reason.HANDLER_FAILED
+    terms = driver.session.terms
+    reason = Reason.HANDLER_FAILED
     operator_set = terms.operator_set
     events = list[Event]((SessionOpened(), ChainTimeAdvanced(terms.started_at)))
     for number, operator in enumerate(table.operators):

@@ -124,7 +124,8 @@ class DistantNetwork:
 
     def start_agent(self, keys: OperatorKeys, served: Workflow, round_trip_s: float) -> None:
         """Start an operator's agent with an empty journal."""
-        chain, signer = self._endpoint(), Signer(MemoryJournal(), keys)
+        chain = self._endpoint()
+        signer = Signer(MemoryJournal(), keys)
         signer.record_heartbeat(self.ledger.head.timestamp)
         self.agents.append(DistantNode(chain, start_agent(chain, self._bus(round_trip_s), signer, served)))
 
@@ -160,7 +161,8 @@ def build_distant_network(
 ) -> DistantNetwork:
     """Return a network whose nodes are not started yet. The stream's execution began `age_s` earlier."""
     served = served or ticker_workflow(distances.source_s)
-    admin, submitter = new_account(), new_account()
+    admin = new_account()
+    submitter = new_account()
     ledger = LongLedger(machine_settings(admin), (submitter.address,), auto_mine=False)
     workflow, keys = set_up_ledger(ledger, admin, served.compile(), operators)
     for number in range(streams):
@@ -199,7 +201,9 @@ SETTLE_S = 3
 COUNTING_S = 240
 """Time over which requests are counted. It spans many refreshes of the stream's state."""
 OUTAGE_S = 70
-AGE_DAYS, LOG_RANGE, DOWN_S = 6, 10, 5
+AGE_DAYS = 6
+LOG_RANGE = 10
+DOWN_S = 5
 RESTART_TIMEOUT_S = 600
 SLOW_SOURCE_S = 0.9
 
@@ -287,5 +291,6 @@ async def _start_aggregator(network: DistantNetwork) -> float:
 def _describe(latencies_ms: list[float], ticks: int) -> str:
     if not latencies_ms:
         return "no values"
-    median, missed = statistics.median(latencies_ms), ticks - len(latencies_ms)
+    median = statistics.median(latencies_ms)
+    missed = ticks - len(latencies_ms)
     return f"median {median:.0f} ms, maximum {max(latencies_ms):.0f} ms, {missed} missed"

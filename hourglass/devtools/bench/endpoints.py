@@ -200,7 +200,10 @@ async def _measure_delays(network: LocalNetwork, payer: Payer, runs: int) -> tup
     immediately, so only the leader can be measured. The benchmark runs executions until each aggregator has been the
     leader often enough.
     """
-    config, chain, anvil, recorder = payer.network, payer.chain, network.anvil, _RequestRecorder()
+    config = payer.network
+    chain = payer.chain
+    anvil = network.anvil
+    recorder = _RequestRecorder()
     assert config.bus is not None
     delays: dict[Address, list[float]] = {node.account.address: [] for node in network.aggregators}
     async with NatsBus.connect(config.bus) as bus:

@@ -92,7 +92,8 @@ HASH, PRICE, TEXT = 0xA5 << 248, 5_008, int.from_bytes(b"\x07" * MAX_STORED_RESU
 """The results that the benchmark submits, as integers: a 32-byte hash, a small price, and the longest result that is
 stored in full.
 """
-FIRST_PHASE, ROUND_0 = PhaseIndex(0), Round(0)
+FIRST_PHASE = PhaseIndex(0)
+ROUND_0 = Round(0)
 BATCH_SIZE = 8
 ETHER = 10**18
 PHASE_FEE_WEI = ETHER // 10
@@ -136,7 +137,8 @@ def _certify_at_average_cost(
     The contract hashes the signed digest to the curve in a loop, at about 5,000 gas per iteration. The number of
     iterations depends on the message. To keep measurements comparable, callers look for the average, which is two.
     """
-    digest, backend = table.digest(message), default_backend()
+    digest = table.digest(message)
+    backend = default_backend()
     if (hash_to_g1(digest).x - int.from_bytes(digest, "big")) % FIELD_MODULUS != 1:
         return None
     signatures = {
@@ -230,7 +232,8 @@ class GasMeter:
         base_fee_wei = int(block["baseFeePerGas"], 16)
         # An idle chain's base fee is almost zero, so the default priority fee far exceeds the reimbursed one.
         price_wei = min(receipt.effective_gas_price_wei, base_fee_wei + refunded_tip(base_fee_wei))
-        paid_back, cost_wei = "", receipt.gas_used * price_wei
+        paid_back = ""
+        cost_wei = receipt.gas_used * price_wei
         if vault:
             paid_back = f"{100 * receipt.credited_wei / cost_wei:.0f} %"
         self.add_row(name, receipt.gas_used, await read_new_slots(self.chain, receipt), paid_back)
@@ -254,7 +257,8 @@ class GasMeter:
 
         `result` is changed slightly until hashing it to the curve has the average cost.
         """
-        chain, view = self.chain, await self.chain.phase(execution, FIRST_PHASE)
+        chain = self.chain
+        view = await self.chain.phase(execution, FIRST_PHASE)
         assert view is not None
         table = await chain.operator_table(view.operator_set, view.reference_timestamp)
         assert isinstance(table, OperatorTable)
@@ -284,7 +288,8 @@ class DeliveryMeter:
         """
         bare = await create_bare_consumer(self.chain)
         following = await self.meter.register_workflow("following")
-        machine, creator = str(self.meter.chain.state_machine), str(self.meter.admin.account.address)
+        machine = str(self.meter.chain.state_machine)
+        creator = str(self.meter.admin.account.address)
         await self._measure(NO_OP_CONSUMER_LABEL, await self.meter.register_workflow("bare"), bare)
         for contract, arguments in (
             ("PriceFeed", (2, "ETH / USD")),
@@ -301,7 +306,8 @@ class DeliveryMeter:
         """Measure the gas of a delivery whose cost the workflow's creator reimburses. An unmeasured delivery runs
         first, to allocate storage.
         """
-        admin, submitter = self.meter.admin, self.meter.submitter
+        admin = self.meter.admin
+        submitter = self.meter.submitter
         await admin.send(vault.build_deposit_call(CREDIT_WEI, admin.account.address))
         await admin.send(vault.build_allow_call(self.deliveries, CREDIT_WEI))
         workflow = await self.meter.register_workflow("paid")
@@ -355,7 +361,8 @@ async def _deploy_bytecode(chain: DevelopmentChain, code: bytes) -> Address:
     return created
 
 
-TREE_KEYS, FURTHER_KEYS = 1_000, 10
+TREE_KEYS = 1_000
+FURTHER_KEYS = 10
 KEYED_PRICE = 9_512_345_000_000
 BOUNDS = (3_600, 0, 1_000, 3_600, False)
 """A maximum age of one hour, and at most 10% of change per hour."""
@@ -391,13 +398,15 @@ async def measure_keyed_feed(meter: GasMeter, chain: DevelopmentChain, deployed:
     await meter.submitter.send(build_update(now, 1 + FURTHER_KEYS))  # allocates the keys' storage
     await meter.measure("update of a keyed feed, first key", build_update(now + 1, 1))
     await meter.measure("", build_update(now + 2, 1 + FURTHER_KEYS))
-    whole, first = meter.rows.pop(), meter.rows[-1]
+    whole = meter.rows.pop()
+    first = meter.rows[-1]
     meter.add_row("for each further key", (whole["gas"] - first["gas"]) // FURTHER_KEYS, whole["new slots"])
 
 
 async def _deploy(chain: DevelopmentChain, deployed: Deployment, workflow: RegisteredWorkflow) -> Address:
     assert deployed.guard is not None
-    definition, operator_set = workflow.definition, workflow.operator_set(FIRST_PHASE)
+    definition = workflow.definition
+    operator_set = workflow.operator_set(FIRST_PHASE)
     threshold = definition.phases[FIRST_PHASE].consensus_threshold
     script = await DeploymentScript.for_account(chain, deployed.admin)
     accounts = PolicyAccounts(deployed.guard, deployed.admin.address, ZERO_ADDRESS)
@@ -453,7 +462,8 @@ async def _measure_schedule(meter: GasMeter, chain: DevelopmentChain, contract: 
     schedules = EvmSchedules(meter.chain, contract)
     owner = meter.admin.account
     starter = meter.submitter.account
-    now, hourly = (await meter.chain.head()).timestamp, build_schedule("1h", overlap="start")
+    now = (await meter.chain.head()).timestamp
+    hourly = build_schedule("1h", overlap="start")
     limits = SpendingLimits(ETHER, ETHER // 10**6)
     receipt = await meter.admin.send(
         build_create_call(schedules.address, owner.address, "results", hourly, limits, now, ETHER)
@@ -501,7 +511,8 @@ async def _upgrade_contracts(chain: DevelopmentChain, deployed: Deployment, fold
 
 async def _deploy_fee_vault(chain: DevelopmentChain, deployed: Deployment, folder: Path | None) -> Address:
     """Deploy a fee vault that reimburses submitters' gas at any gas price."""
-    zero_address, machine = str(ZERO_ADDRESS), deployed.state_machine
+    zero_address = str(ZERO_ADDRESS)
+    machine = deployed.state_machine
     script = await DeploymentScript.for_account(chain, deployed.admin)
     code = _load_compiled_contract("FeeVault", folder).encode_creation_code(
         str(machine), str(deployed.operator_table)

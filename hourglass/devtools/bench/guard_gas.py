@@ -34,13 +34,15 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 TEMPLATE = "depeg-guard"
-FALSE_ALARM, PAUSE = "depeg guard, false alarm", "depeg guard, pause"
+FALSE_ALARM = "depeg guard, false alarm"
+PAUSE = "depeg guard, pause"
 DOLLARS = {FALSE_ALARM: 1.0, PAUSE: 0.9}
 """The price that the API returns for each kind of event."""
 OPERATORS = 4
 REPEATS = 3
 """The events of each kind that are measured. One more comes first, and creates the service's lasting slots."""
-WARM_UP_BLOCKS, EVENT_BLOCKS = 10, 14
+WARM_UP_BLOCKS = 10
+EVENT_BLOCKS = 14
 WITHDRAWAL = 250_000 * ETHER
 CALL_GAS = 300_000
 
@@ -101,7 +103,8 @@ class _Guard:
 
     async def _read_latest_costs(self) -> list[GasCost]:
         """Return the cost of each of the aggregator's transactions in the latest block."""
-        rpc, costs = self.nodes.connect(), []
+        rpc = self.nodes.connect()
+        costs = []
         tracer = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
         for transaction in (await rpc.request("eth_getBlockByNumber", "latest", True))["transactions"]:
             if Address.parse(transaction["from"]) == self.nodes.aggregator.address:
@@ -122,7 +125,8 @@ async def measure(repeats: int = REPEATS) -> list[dict[str, Any]]:
     The network has the default fees, 12 s blocks, and agents with the confirmations of `avs join`.
     """
     async with Anvil.start() as anvil:
-        aggregator, operators = anvil.accounts[1], anvil.accounts[-OPERATORS:]
+        aggregator = anvil.accounts[1]
+        operators = anvil.accounts[-OPERATORS:]
         registrations = [
             OperatorRegistration(account.address, key, {SET: (100 * ETHER,)})
             for account, key in zip(operators, KEYS, strict=False)

@@ -34,7 +34,8 @@ from messages.subjects import RESPONSE_TYPES, agent_consumer_name, subject_of
 from messages.types import Attestation, Observation, Refusal
 from messages.wire import decode, encode
 
-STREAMS, INTERVAL_S = 4, 6
+STREAMS = 4
+INTERVAL_S = 6
 
 ACCOUNT: ContextVar[tuple[Counter[str], str]] = ContextVar("account")
 """The counter and the key to which the current task's CPU time is added, in nanoseconds."""
@@ -66,7 +67,8 @@ class _ScriptedHub(MemoryHub):
         asyncio.get_running_loop().call_soon(self._relay, stream, subject, data, ttl_s, context=TaskContext())
 
     def _relay(self, stream: str, subject: str, data: bytes, ttl_s: int | None) -> None:
-        receivers, real = self._count_receivers(stream, subject), self.present[0].operator
+        receivers = self._count_receivers(stream, subject)
+        real = self.present[0].operator
         self.totals.update(messages=receivers, bytes=receivers * len(data))
         if isinstance(response := decode(data), RESPONSE_TYPES) and response.operator == real:
             for number in range(1, len(self.present)):
@@ -75,7 +77,8 @@ class _ScriptedHub(MemoryHub):
             hash_to_g1.cache_clear()  # A real aggregator has not cached the digest's curve point.
 
     def _count_receivers(self, stream: str, subject: str) -> int:
-        real, receivers = self.present[0].operator, 0
+        real = self.present[0].operator
+        receivers = 0
         for name, consumer in self.streams[stream].durables.items():
             # Every agent has a consumer like the real agent's, with its own address in the subjects.
             for keys in self.present if name.startswith(agent_consumer_name(real)) else self.present[:1]:
@@ -86,7 +89,8 @@ class _ScriptedHub(MemoryHub):
     def _copy_response(
         self, real: Observation | Attestation | Refusal, number: int
     ) -> Observation | Attestation | Refusal:
-        operator, key = self.present[number].operator, self.present[number].bls[OPERATOR_SET]
+        operator = self.present[number].operator
+        key = self.present[number].bls[OPERATOR_SET]
         if isinstance(real, Refusal):
             return replace(real, operator=operator)
         if isinstance(real, Attestation):

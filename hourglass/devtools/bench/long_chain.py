@@ -47,9 +47,11 @@ class LongLedger(Ledger):
             return None
         if _block_number(self._blocks[after]) == number:
             return self._blocks[after]
-        begun, ended = self._blocks[after - 1], self._blocks[after].header
+        begun = self._blocks[after - 1]
+        ended = self._blocks[after].header
         before = begun.header
-        span_s, blocks = ended.timestamp - before.timestamp, ended.number - before.number
+        span_s = ended.timestamp - before.timestamp
+        blocks = ended.number - before.number
         time = ChainTime(before.timestamp + (number - before.number) * span_s // blocks)
         parent = before.hash if number - 1 == before.number else _empty_block_hash(before, number - 1)
         header = Block(BlockNumber(number), _empty_block_hash(before, number), parent, time)
@@ -119,7 +121,8 @@ async def run_aggregator_on_chain(
     chain: CountingChain, account: Account
 ) -> AsyncIterator["RunningAggregator"]:
     """Start a production aggregator with no agents. It publishes requests for each open phase."""
-    hub, ready = MemoryHub(), asyncio.get_running_loop().create_future()
+    hub = MemoryHub()
+    ready = asyncio.get_running_loop().create_future()
     config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
     running = asyncio.create_task(
         aggregator_node.run(config, chain, MemoryBus(hub), account, ready.set_result)

@@ -113,7 +113,8 @@ class PruningLedger(LongLedger):
         execution_events = [
             logged for logged in events if getattr(logged.event, "execution_id", None) == latest.execution_id
         ]
-        template, old_id = pickle.dumps(execution_events), latest.execution_id
+        template = pickle.dumps(execution_events)
+        old_id = latest.execution_id
         return (
             pickle.loads(template.replace(old_id, secrets.token_bytes(len(old_id)))) for _ in repeat(None)
         )
@@ -133,7 +134,8 @@ class PruningLedger(LongLedger):
             for transaction in block.transactions:
                 self._receipts.pop(transaction.tx_hash, None)
         del self._blocks[1:-RETAINED_BLOCKS]
-        state, since = self.latest_block.state, self.head.timestamp - RETENTION_S
+        state = self.latest_block.state
+        since = self.head.timestamp - RETENTION_S
         running = {key for key, each in state.executions.items() if each.status is ExecutionStatus.RUNNING}
         periods = state.execution_periods
         kept = {key: span for key, span in periods.items() if span.started_at >= since or key in running}
@@ -200,7 +202,8 @@ class Nodes:
         self.ledger.prune()
         for name, stream in self.hub.streams.items():
             # Bus consumers track messages by index, so overwrite old entries instead of removing them.
-            first, end = self._dropped.get(name, 0), len(stream.messages) - EXECUTIONS_PER_BLOCK * RETENTION_S
+            first = self._dropped.get(name, 0)
+            end = len(stream.messages) - EXECUTIONS_PER_BLOCK * RETENTION_S
             if first < end:
                 stream.messages[first:end] = [stream.messages[0]] * (end - first)
                 self._dropped[name] = end
@@ -227,7 +230,9 @@ bus.
 
 def _reachable_bytes(root: object, outside: set[int]) -> int:
     """Return the total size of all objects reachable from `root`. Objects whose `id()` is in `outside` are skipped."""
-    seen, pending, total = set(outside), [root], 0
+    seen = set(outside)
+    pending = [root]
+    total = 0
     while pending:
         current = pending.pop()
         if id(current) not in seen and not isinstance(current, EXCLUDED_TYPES):
@@ -259,7 +264,8 @@ async def _build_result_rows(counts: Sequence[int], worked: int) -> list[dict[st
 @asynccontextmanager
 async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
     """Start an aggregator and an agent that serve this workflow."""
-    admin, submitter = new_account(), new_account()
+    admin = new_account()
+    submitter = new_account()
     ledger = PruningLedger(machine_settings(admin), (submitter.address,), auto_mine=False)
     workflow, (keys,) = set_up_ledger(ledger, admin, served.compile(), operators=1)
     nodes = Nodes(ledger, MemoryHub(), admin, workflow)
@@ -285,7 +291,8 @@ async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
 
 def machine_settings(admin: Account) -> StateMachineSettings:
     """Return the settings of a fake state machine that accepts every certificate."""
-    machine, backend = Address(b"\xaa" * 20), AcceptAllBackend(default_backend())
+    machine = Address(b"\xaa" * 20)
+    backend = AcceptAllBackend(default_backend())
     return StateMachineSettings(ChainId(31_337), machine, OPERATOR_SET.avs, admin.address, backend)
 
 
@@ -338,7 +345,8 @@ def measure_stream(counts: Sequence[int]) -> list[StreamMemory]:
 
 
 async def _sample_stream(counts: Sequence[int]) -> list[StreamMemory]:
-    found, elapsed_s = [], 0
+    found = []
+    elapsed_s = 0
     async with start_nodes(ticker_workflow(step=1)) as nodes:
         nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
         for count in counts:

@@ -52,7 +52,8 @@ from hourglass.workflow.identifiers import Address, BlockNumber, Tick
 from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.series import TickSchedule, sends_calls, tick_schedule_of
 
-MILLION, HOUR_S = 10**6, 3_600
+MILLION = 10**6
+HOUR_S = 3_600
 FEED_UPDATES_PER_DAY = 48
 BASE_FEES_GWEI = 0.05, 5, 100
 """The range in which every party must gain."""
@@ -351,8 +352,11 @@ async def _play_execution(service: TemplateService, scenario: Scenario, number: 
     await execution.finish(gaps_s[number % len(gaps_s)] if gaps_s else None)
 
 
-SLOT_S, POLL_S = 12, 0.05
-OPERATORS, ACTIONS, MAX_BLOCKS = 5, 6, 20
+SLOT_S = 12
+POLL_S = 0.05
+OPERATORS = 5
+ACTIONS = 6
+MAX_BLOCKS = 20
 
 
 async def measure_action_blocks() -> list[dict[str, int]]:
@@ -377,10 +381,12 @@ async def measure_action_blocks() -> list[dict[str, int]]:
             Client.from_network(network.nodes.network_file) as client,
         ):
             keeper = load_workflow(str(folder / "workflow.py"))
-            chain, (stream,) = payer.chain, keeper.compile().phases
+            chain = payer.chain
+            (stream,) = keeper.compile().phases
             await cover_consumer(payer, stream)
             target = placeholder_address("Target")
-            node, ticks = network.nodes.anvil, await _read_ticks(chain, stream)
+            node = network.nodes.anvil
+            ticks = await _read_ticks(chain, stream)
             counts = []
             for _ in range(ACTIONS):
                 idle = ticks.due_time(Tick(ticks.tick_at(await node.block_timestamp() + SLOT_S) + 1))

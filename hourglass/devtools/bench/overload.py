@@ -99,7 +99,8 @@ async def measure(
     The load consists of one-second streams. Each load gets a new network, so nodes that never recover spoil only one
     row.
     """
-    code, seconds = {"ticker": WORKFLOW, "keeper": KEEPER}, -(-seconds // KEEPER_S) * KEEPER_S
+    code = {"ticker": WORKFLOW, "keeper": KEEPER}
+    seconds = -(-seconds // KEEPER_S) * KEEPER_S
     if capacity is None:
         async with start_stream_network(code, operators, block_s) as network:
             capacity = await find_capacity(network)
@@ -121,7 +122,9 @@ async def measure(
 
 async def find_capacity(network: StreamNetwork) -> int:
     """Add streams until the nodes fall behind, and return the most values a second that they reached."""
-    number, best, rate = 0, 0.0, 0.0
+    number = 0
+    best = 0.0
+    rate = 0.0
     while rate >= KEPT_UP_SHARE * number:
         number += max(STEP_STREAMS, number // 5)
         streams = await network.grow_to(number, mine=True)
@@ -138,7 +141,8 @@ async def find_capacity(network: StreamNetwork) -> int:
 
 
 async def _start_keeper(network: StreamNetwork, block_s: int) -> Ticks:
-    admin, anvil = network.payer, network.nodes.anvil
+    admin = network.payer
+    anvil = network.nodes.anvil
     creator = create_silent_payer(anvil.accounts[1], admin.chain, admin.network)
     keeper = await require_latest_workflow(admin.chain, admin.address, "bench-keeper")
     grant = admin.chain.machine.encode_call("authorizeWorkflowCreator", str(creator.address), True)
@@ -211,10 +215,12 @@ async def _measure_column(
 ) -> dict[str, object]:
     """Add monitors until `number` are running, and measure them for a whole number of intervals."""
     print_note(f"Measuring monitors: {number:,} …")
-    monitors, started_at = await network.grow_to(number), list(network.started.values())
+    monitors = await network.grow_to(number)
+    started_at = list(network.started.values())
     await asyncio.sleep(started_at[-1] + WARM_UP_TICKS * interval_s - time.time())
     ticks = max(1, seconds // interval_s)
-    seconds, before = ticks * interval_s, network.cpu_ms()
+    seconds = ticks * interval_s
+    before = network.cpu_ms()
     for proxy in proxies.values():
         proxy.request_counts.clear()
     await asyncio.sleep(seconds)

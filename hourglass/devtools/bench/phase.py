@@ -57,7 +57,8 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
             journeys.append(await fetch_step_times(payer.network, execution))
     reached = {step: [1000 * timeline[step] for timeline in journeys[WARM_UP:]] for step in STEPS}
     whole = statistics.median(reached["mined"]) or 1.0
-    rows, before = [], 0.0
+    rows = []
+    before = 0.0
     for step in STEPS:
         median = statistics.median(reached[step])
         name = "calldata ready" if step == "submitted" else step
@@ -178,7 +179,8 @@ async def _run_mock_collector() -> AsyncIterator[str]:
         yield url
 
 
-SPECULATIVE_WORKFLOW, SEQUENTIAL_WORKFLOW = "together", "apart"
+SPECULATIVE_WORKFLOW = "together"
+SEQUENTIAL_WORKFLOW = "apart"
 ROW_LABELS = {SPECULATIVE_WORKFLOW: "nothing but results", SEQUENTIAL_WORKFLOW: "the deadline, too"}
 FIRST_PHASE_TEMPLATE = """\
 from hourglass import Context, Workflow
@@ -273,7 +275,8 @@ async def measure_delivery(block_times_s: list[int], runs: int) -> list[dict[str
 
 async def _measure_delivery_delay(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float, int]:
     """Return the seconds and blocks from certification to delivery. Raises TimeoutError."""
-    clock, certified = asyncio.get_running_loop().time, None
+    clock = asyncio.get_running_loop().time
+    certified = None
     async with asyncio.timeout(DELIVERY_TIMEOUT_S):
         event_source = AllEvents(deliveries.chain, (deliveries,))
         seen: Block = await event_source.head()

@@ -49,7 +49,8 @@ async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
     async with start_bench_network({}, operators, releases=setting) as (network, payer):
         agents = [node.process.pid or 0 for node in network.agents]
         await asyncio.sleep(POLL_INTERVAL_S)
-        before, seconds = [_resident_mib(pid) for pid in agents], []
+        before = [_resident_mib(pid) for pid in agents]
+        seconds = []
         with temporary_folder() as folder:
             for number in range(releases):
                 seconds.append(await _publish(payer, folder / str(number), number))

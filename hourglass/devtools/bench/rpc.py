@@ -174,7 +174,8 @@ async def measure(hours: int) -> list[dict[str, Any]]:
             ("aggregator", UNEVEN, plain),
             ("aggregator", FAST, plain),
         )
-        head, rows = await payer.chain.head(), []
+        head = await payer.chain.head()
+        rows = []
         for name, pace, run in cases:
             endpoint = _Endpoint(
                 network.anvil.rpc_url, pace.chain(start=head.number, start_time=head.timestamp)
@@ -208,7 +209,8 @@ def _self_check(chain: EvmChain, config: AgentConfig, node: agent_node.AgentNode
 
 
 async def _run_agent(config: AgentConfig, chain: EvmChain) -> None:
-    bus, handlers = MemoryBus(MemoryHub()), Handlers(DirectPerformer({}), config.handler_timeout_s)
+    bus = MemoryBus(MemoryHub())
+    handlers = Handlers(DirectPerformer({}), config.handler_timeout_s)
     await bus.ensure_streams(STREAMS)
     async with open_signer(config, default_backend()) as signer:
         await agent_node.run(
@@ -242,7 +244,8 @@ def _summarize_delays(delays_s: list[float]) -> str:
 
 async def event_delays(pace: BlockTiming, seconds: float, poll_s: float = POLL_S) -> list[float]:
     """Return the delay from each event's appearance at the endpoint until the chain follower yields it."""
-    chain, delays = pace.chain(has_event=lambda number, _: number % EVENT_INTERVAL_BLOCKS == 1), []
+    chain = pace.chain(has_event=lambda number, _: number % EVENT_INTERVAL_BLOCKS == 1)
+    delays = []
     await asyncio.sleep(pace.block_s)
     with suppress(TimeoutError):
         async with (
@@ -265,7 +268,8 @@ STATE_BLOCKS = 128
 BLOCK_GAS = 10**9
 TIMEOUT_S = 120
 PROGRESS_STEP = 10
-KEEPER_WARM_UP_S, UPKEEP_S = 600, 300
+KEEPER_WARM_UP_S = 600
+UPKEEP_S = 300
 CLOSED_COUNT = "0x" + keccak(b"closedCount()")[:4].hex()
 OPEN_AUCTION = "0x" + (keccak(b"open(uint256)")[:4] + (1).to_bytes(32)).hex()
 
@@ -290,7 +294,8 @@ def _warm_up_s(count: int) -> int:
 
 async def _measure_monitors(count: int, seconds: int) -> dict[str, Any]:
     async with Anvil.start(extra_arguments=("--prune-history", str(STATE_BLOCKS))) as anvil:
-        aggregator, operator = anvil.accounts[1], anvil.accounts[-1]
+        aggregator = anvil.accounts[1]
+        operator = anvil.accounts[-1]
         registration = OperatorRegistration(operator.address, KEYS[0], {SET: (1,)})
         deployed = await deploy_local(anvil, [registration], [aggregator.address], with_fees=FEES)
         await anvil.fund(deployed.admin.address, 2 * count * DEPOSIT_WEI)
@@ -318,7 +323,8 @@ async def measure_keeper(hours: int, every_s: int = UPKEEP_S) -> list[dict[str, 
         async with template_service.open_template_service(folder / "keeper", "keeper") as service:
             (schedule,) = await service.schedules.list_timed_overviews()
             await service.advance_to(schedule.next_at or 0)
-            anvil, aggregator = service.anvil, service.aggregators[0]
+            anvil = service.anvil
+            aggregator = service.aggregators[0]
             settings = service.deployment.settings(anvil.rpc_url, anvil.chain_id)
             operators = anvil.accounts[-len(KEYS) :]
             nodes = VirtualNodes(anvil, service.chain, settings, aggregator, operators, [service.workflow])
@@ -328,7 +334,8 @@ async def measure_keeper(hours: int, every_s: int = UPKEEP_S) -> list[dict[str, 
 
 async def _deploy_monitor(folder: Path, payer: Payer, deliveries: Address) -> Workflow:
     write_project(folder, TEMPLATE)
-    code, payer = folder / "workflow.py", replace(payer, project=folder)
+    code = folder / "workflow.py"
+    payer = replace(payer, project=folder)
     code.write_text(INTERVAL_OPTION.sub(f"interval={INTERVAL_S}", code.read_text("utf-8")), "utf-8")
     await deploy_contracts(folder, payer.chain, payer.sender, deliveries)
     workflow = load_workflow(str(code))
@@ -385,8 +392,10 @@ class VirtualNodes:
         self, endpoint: _BlockingEndpoint, agent: _BlockingEndpoint
     ) -> AsyncIterator[list[aggregator_node.AggregatorNode]]:
         """Mine blocks and run the nodes. The aggregator uses `endpoint`, and the first agent uses `agent`."""
-        hub, ready = MemoryHub(), list[aggregator_node.AggregatorNode]()
-        config, chain = aggregator_settings(self.settings), replace(self.chain, rpc=endpoint)
+        hub = MemoryHub()
+        ready = list[aggregator_node.AggregatorNode]()
+        config = aggregator_settings(self.settings)
+        chain = replace(self.chain, rpc=endpoint)
         contracts, extensions = await open_contracts(config, chain)
         serving = aggregator_node.run(
             config, chain, MemoryBus(hub), self.aggregator, ready.append, contracts, extensions=extensions
@@ -403,7 +412,9 @@ class VirtualNodes:
     async def count_upkeeps(self, target: Address, seconds: int, every_s: int) -> list[dict[str, Any]]:
         """Make an upkeep due at each interval, and return a row of requests for each kind of node."""
         endpoints = {node: self.connect(ROUND_TRIP_S) for node in ("aggregator", "agent")}
-        user, delays, due = self.connect(), list[int](), seconds // every_s
+        user = self.connect()
+        delays = list[int]()
+        due = seconds // every_s
         call = {"from": str(self.anvil.accounts[2].address), "to": str(target), "gas": hex(10**6)}
         count_closed = partial(user.request, "eth_call", call | {"data": CLOSED_COUNT}, "latest")
         async with self.run(*endpoints.values()):
@@ -415,7 +426,8 @@ class VirtualNodes:
                 for waited_s in range(BLOCK_S, every_s + 1, BLOCK_S):
                     await asyncio.sleep(BLOCK_S)
                     if closed and await count_closed() != closed:
-                        closed, delays = None, [*delays, waited_s]
+                        closed = None
+                        delays = [*delays, waited_s]
         upkeeps = {"upkeeps": f"{len(delays)} of {due}", "max_delay_s": max(delays, default=None)}
         return [
             {"node": node, "requests_a_day": (endpoint.requests - before[node]) * DAY_S // seconds} | upkeeps
@@ -427,7 +439,8 @@ class VirtualNodes:
         with patch.object(forecasts, "MAX_AGE_S", inf):
             async with self.run(endpoint := self.connect(), self.connect()) as ready:
                 await asyncio.sleep(_warm_up_s(len(self.workflows)))
-                before, sent = endpoint.requests, await self._count_transactions()
+                before = endpoint.requests
+                sent = await self._count_transactions()
                 await asyncio.sleep(seconds)
                 polling = endpoint.requests - before
                 states = [stream["health"]["state"] for stream in ready[0].report.streams()]

@@ -55,7 +55,8 @@ async def _run(file: Path, is_confined: bool, calls: int) -> tuple[float, float]
     in seconds.
     """
     confinement = Confinement((file.parent,)) if is_confined else None
-    began, cpu_before = time.perf_counter(), _cpu_s()
+    began = time.perf_counter()
+    cpu_before = _cpu_s()
     async with PythonPerformer.start([f"{file}:echo"], {}, confinement=confinement) as performer:
         start_s = time.perf_counter() - began
         (definition,) = performer.definition_hashes

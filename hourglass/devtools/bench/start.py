@@ -49,8 +49,10 @@ async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
     async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
         (execution,) = (await creator.send(ExecuteWorkflow(workflow, b"payload"))).started_executions
         await aggregator.wait_for_request(execution, FIRST)
-        start_s, requests = loop_time() - began, endpoint.request_counts.total()
-    all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
+        start_s = loop_time() - began
+        requests = endpoint.request_counts.total()
+    all_s = all_s * blocks / part
+    all_requests = all_requests * blocks // part
     return {
         "blocks a request": limit,
         "requests": requests,

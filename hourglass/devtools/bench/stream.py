@@ -98,7 +98,9 @@ class StreamNetwork:
 
         With `mine`, the calls do not wait for the next regular block. Raises ChainError if a call reverts.
         """
-        chain, anvil, receipts = self.payer.chain, self.nodes.anvil, []
+        chain = self.payer.chain
+        anvil = self.nodes.anvil
+        receipts = []
         addresses = {"account": str(self.payer.address), "state_machine": str(chain.state_machine)}
         numbered = enumerate(calls, await chain.next_nonce(self.payer.address))
         sent = [await send(chain.rpc, addresses, call, nonce) for nonce, call in numbered]
@@ -232,7 +234,8 @@ async def measure_readers(
     readers: int, keys: int, seconds: int, block_s: int, operators: int
 ) -> list[dict[str, Any]]:
     """Return a row for one keyed stream without other readers, and a row with this many on the public port."""
-    port, code = await free_port(), {"keyed": KEYED_WORKFLOW.format(keys=keys)}
+    port = await free_port()
+    code = {"keyed": KEYED_WORKFLOW.format(keys=keys)}
     async with start_stream_network(code, operators, block_s, streams_ports=(port,)) as network:
         bench = _Bench(network, keys)
         alone = await bench.measure_streams(1, seconds)
@@ -240,7 +243,8 @@ async def measure_readers(
         names = [f"T{number:04}/USD" for number in range(keys)]
         async with stream_readers.subscribed(port, path, names, readers) as results:
             crowded = await bench.measure_streams(1, seconds)
-    complete, delay = "readers with every value", "readers' p99 (ms)"
+    complete = "readers with every value"
+    delay = "readers' p99 (ms)"
     crowded |= {complete: results["complete"], delay: round(results["p99_ms"])}
     return [
         alone | {"": f"{keys:,} keys, no readers", complete: "", delay: ""},
@@ -288,7 +292,8 @@ class _Bench:
         print_note(f"Measuring streams: {number:,} …")
         streams = await self.network.grow_to(number)
         await asyncio.sleep(WARM_UP_S)
-        start, used = time.time(), self.network.cpu_ms()
+        start = time.time()
+        used = self.network.cpu_ms()
         latencies_ms = await measure_proof_latencies(self._iter_verified_proofs(), seconds)
         certified = sum(count_ticks(ticks, start, start + seconds) for ticks in streams)
         return _build_result_row(
@@ -319,7 +324,8 @@ class _Bench:
         """Return the mean CPU time per value of an agent and of an aggregator since `before`, if there are values."""
         if not values:
             return {}
-        used, digits = self.network.cpu_ms(), 4 if self.keys else 1
+        used = self.network.cpu_ms()
+        digits = 4 if self.keys else 1
         return {f"{role}_ms": round((used[role] - before[role]) / values, digits) for role in used}
 
     def _iter_verified_proofs(self) -> Any:
@@ -349,7 +355,8 @@ class _Bench:
         ]
 
     async def _deploy_feed(self) -> Address:
-        chain, found = self.network.payer.chain, self.network.workflow
+        chain = self.network.payer.chain
+        found = self.network.workflow
         operator_set = found.operator_set(PRICE)
         verifier, is_ecdsa = await find_verifier(chain, operator_set.avs, operator_set.number)
         source = (

@@ -20,7 +20,8 @@ KEY_CHOICES = 10
 async def subscribed(port: int, path: str, keys: list[str], count: int) -> AsyncIterator[dict[str, float]]:
     """Keep `count` readers connected during the context. On exit, the yielded dict gets `complete` and `p99_ms`."""
     arguments = "-m", __name__, json.dumps([port, path, keys[:KEY_CHOICES], count])
-    pipe, results = asyncio.subprocess.PIPE, dict[str, float]()
+    pipe = asyncio.subprocess.PIPE
+    results = dict[str, float]()
     process = await asyncio.create_subprocess_exec(sys.executable, *arguments, stdin=pipe, stdout=pipe)
     try:
         assert process.stdout is not None
@@ -44,7 +45,8 @@ async def _read(lines: asyncio.StreamReader, arrivals: dict[int, float]) -> None
 async def _run(port: int, path: str, keys: list[str], count: int) -> None:
     """Connect, print a line, read until a line arrives on standard input, and print the results."""
     readers: list[dict[int, float]] = [{} for _ in range(count)]
-    connections, backlog = [], asyncio.Semaphore(MAX_CONNECTING)
+    connections = []
+    backlog = asyncio.Semaphore(MAX_CONNECTING)
 
     async def connect(key: str, arrivals: dict[int, float]) -> None:
         async with backlog:

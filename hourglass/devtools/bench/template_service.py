@@ -87,9 +87,11 @@ PROTOCOL_RECIPIENT = Address(b"\x7e" * 20)
 FEES = FeesConfig.model_validate(DEFAULT_FEES | {"protocol_recipient": str(PROTOCOL_RECIPIENT)})
 GWEI = 10**9
 WEEK_S = 7 * DAY_S
-DEPOSIT_WEI, MAX_GAS_PRICE_WEI = 100 * ETHER, 10**12
+DEPOSIT_WEI = 100 * ETHER
+MAX_GAS_PRICE_WEI = 10**12
 MIN_UPDATE_INTERVAL_S = 12
-PRICE, PRICE_STEP = 2_500 * 10**8, 15 * 10**8
+PRICE = 2_500 * 10**8
+PRICE_STEP = 15 * 10**8
 
 
 class Step(Enum):
@@ -257,9 +259,12 @@ class TemplateService:
 
     async def _prepare_page(self, table: PoolTable, members: OperatorTable) -> PayOut | None:
         """Return the next page of the table's payout, if an aggregator would send it now."""
-        pools, now = Pools(self.vault), (await self.chain.head()).timestamp
-        earnings, size = await pools.earnings(table), len(members.operators)
-        pool, first = earnings.set_aside or earnings.open, earnings.next_operator
+        pools = Pools(self.vault)
+        now = (await self.chain.head()).timestamp
+        earnings = await pools.earnings(table)
+        size = len(members.operators)
+        pool = earnings.set_aside or earnings.open
+        first = earnings.next_operator
         if not pool.total or now < max(pool.due_at, pool.held_until):
             return None
         call = PayOut.of(pools.build_payout_call(table, members, first))
@@ -269,7 +274,8 @@ class TemplateService:
             if error.error_name != "PoolTooSmall":
                 raise
             return None
-        shared, gas = await pools.shared_earnings(), call.used_gas * max(size - first, PAGE_SIZE) // PAGE_SIZE
+        shared = await pools.shared_earnings()
+        gas = call.used_gas * max(size - first, PAGE_SIZE) // PAGE_SIZE
         price = min(self.sent[Step.START][-1].price_wei, self.market.max_price_wei)
         if first:
             return call if is_worth_finishing(pool, gas * price, shared) else None
@@ -305,7 +311,8 @@ class Execution:
 
     async def certify_calls(self, after_s: int) -> StreamProof:
         """Run the `watch` at the first tick after this many seconds, and return the proof of its calls."""
-        service, tick = self.service, Tick(1 + after_s // self.ticks.interval_s)
+        service = self.service
+        tick = Tick(1 + after_s // self.ticks.interval_s)
         await service.advance_to(self.ticks.due_time(tick) - read_delay_s(depth_of(service.stream)))
         if not (value := await self._run_handler(service.workflow.phases[FIRST_PHASE], {})):
             raise RuntimeError(
@@ -318,7 +325,8 @@ class Execution:
         await self.relay(Step.FORWARDED_CALL, await self.certify_calls(after_s))
 
     async def _prove(self, tick: Tick, value: bytes) -> StreamProof:
-        service, signed = self.service, self._tick_value(tick, value)
+        service = self.service
+        signed = self._tick_value(tick, value)
         await service.advance_to(self.ticks.due_time(tick))
         number = await service.deliveries.get_execution_number(self.id)
         certificate = self._certify(FIRST_PHASE, self.view, signed.encode(), tick, self.absent).encode()
@@ -326,7 +334,8 @@ class Execution:
 
     async def relay(self, step: Step, proof: StreamProof) -> None:
         """Send a tick to the stream's consumer through the gas deposit."""
-        service, consumer = self.service, self.service.stream.consumer
+        service = self.service
+        consumer = self.service.stream.consumer
         assert consumer is not None
         lean = await omit_stored_proofs(service.chain, consumer.account, proof.certificate)
         arguments = service.registered.creator, consumer.account, replace(proof, certificate=lean).encode()
@@ -336,7 +345,8 @@ class Execution:
 
     async def finish(self, alarm_after_s: int | None) -> None:
         """Run to the stream's last tick, or to an alarm after this many seconds, and act on the alarm."""
-        service, (stream, *actions) = self.service, self.service.workflow.phases
+        service = self.service
+        (stream, *actions) = self.service.workflow.phases
         last = Tick(
             self.ticks.tick_count if alarm_after_s is None else 1 + alarm_after_s // self.ticks.interval_s
         )
@@ -393,7 +403,8 @@ class Execution:
         return StreamValue(self.ticks.due_time(tick), tick, value, definition, format)
 
     def _certify_tick(self, tick: Tick, value: bytes) -> CertifiedTick:
-        signed, size = self._tick_value(tick, value).encode(), len(self.table.operators)
+        signed = self._tick_value(tick, value).encode()
+        size = len(self.table.operators)
         signature = self._certify(FIRST_PHASE, self.view, signed, tick).signature_bytes
         return CertifiedTick(tick, ROUND_0, signed, encode_bitmap(range(size), size), signature)
 
@@ -405,7 +416,8 @@ class Execution:
         tick: int = 0,
         absent: Collection[Address] = (),
     ) -> Certificate:
-        chain, backend = self.service.chain, default_backend()
+        chain = self.service.chain
+        backend = default_backend()
         slot = Slot(chain.chain_id, chain.state_machine, self.id, phase, view.attempt, Tick(tick), ROUND_0)
         message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
         signatures = {
@@ -427,7 +439,8 @@ async def open_template_service(
     """
     write_project(folder, template)
     async with Anvil.start() as anvil:
-        senders, operators = (anvil.accounts[1], anvil.accounts[3]), anvil.accounts[-len(KEYS) :]
+        senders = (anvil.accounts[1], anvil.accounts[3])
+        operators = anvil.accounts[-len(KEYS) :]
         deployed = await _deploy_network(anvil, operators, senders, has_own_tables=has_own_tables)
         config = ChainConfig(**deployed.settings(anvil.rpc_url, anvil.chain_id), poll_interval_s=0.05)
         async with EvmChain.connect(config) as chain:
@@ -484,7 +497,8 @@ async def _deploy_network(
 
 async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
     """Create the workflow's only schedule, let the creator's balance pay for it, and return its address."""
-    account, limits = await open_schedule_account(payer), SpendingLimits(DEPOSIT_WEI // 10, MAX_GAS_PRICE_WEI)
+    account = await open_schedule_account(payer)
+    limits = SpendingLimits(DEPOSIT_WEI // 10, MAX_GAS_PRICE_WEI)
     creator = ScheduleCreator(account, payer.address, workflow.name, limits, 0)
     (created,) = await creator.create(WorkflowStartRules.from_workflow(workflow))
     vault = await AtCostVault.current(payer.chain)

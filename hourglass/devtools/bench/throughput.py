@@ -128,7 +128,8 @@ class Network:
     async def measure_round(self, executions: int, at_once: int) -> None:
         """Run one round of executions and add its elapsed time, CPU time and stack samples to the totals."""
         seen = await self._collect_stack_samples()
-        before, began = self._cpu_ms_by_role(), time.monotonic()
+        before = self._cpu_ms_by_role()
+        began = time.monotonic()
         await self.run_executions(executions, at_once)
         self.seconds += time.monotonic() - began
         self.phases += executions * PHASES
@@ -155,7 +156,9 @@ class Network:
         """Run `executions` executions, at most `at_once` concurrently, and wait until all have ended."""
         # Left to choose nonces while it mines, anvil can accept a transaction and then drop it.
         nonce = int(await self.rpc.request("eth_getTransactionCount", self.started["account"], "pending"), 16)
-        begun, ended, progress_at = 0, 0, loop_time()
+        begun = 0
+        ended = 0
+        progress_at = loop_time()
         while ended < executions:
             while begun < min(executions, ended + at_once):
                 call = ExecuteWorkflow(WorkflowId(self.workflow), b"%d" % begun)
@@ -163,7 +166,8 @@ class Network:
                 begun += 1
             await asyncio.sleep(POLL_S)
             if newly_ended := await self._count_newly_completed():
-                ended, progress_at = ended + newly_ended, loop_time()
+                ended = ended + newly_ended
+                progress_at = loop_time()
             elif loop_time() > progress_at + STALL_TIMEOUT_S:
                 detail = (
                     f"{ended} of {begun} executions of {self.name} have ended, and no other for "
@@ -296,9 +300,11 @@ async def send(rpc: RpcConnection, started: Mapping[str, Any], call: Call, nonce
 
 async def _time_pairings(pairings: list[float]) -> None:
     """Time a pairing check periodically, so that it runs under the same load as the networks."""
-    backend, digest = default_backend(), Digest(bytes(32))
+    backend = default_backend()
+    digest = Digest(bytes(32))
     key = SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
-    public, signature = key.public_key(backend).g2, sign(key, digest, backend)
+    public = key.public_key(backend).g2
+    signature = sign(key, digest, backend)
     while True:
         began = time.thread_time()
         verify(public, digest, signature, backend)

@@ -16,9 +16,12 @@ class CachingBackend:
     """A `Backend` wrapper that caches pairing and subgroup checks and delegates all other operations."""
 
     def __init__(self, inner: Backend) -> None:
-        self.inner, self.name = inner, inner.name
-        self.g1_sum, self.g1_linear_combination = inner.g1_sum, inner.g1_linear_combination
-        self.g2_sum, self.g2_linear_combination = inner.g2_sum, inner.g2_linear_combination
+        self.inner = inner
+        self.name = inner.name
+        self.g1_sum = inner.g1_sum
+        self.g1_linear_combination = inner.g1_linear_combination
+        self.g2_sum = inner.g2_sum
+        self.g2_linear_combination = inner.g2_linear_combination
         self._in_subgroup = lru_cache(MAX_CACHE_ENTRIES)(inner.g2_in_subgroup)
         self._is_one = lru_cache(MAX_CACHE_ENTRIES)(inner.pairing_is_one)
 

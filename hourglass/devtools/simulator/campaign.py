@@ -170,7 +170,9 @@ def minimize_faults(numbers: Sequence[int], fails: Callable[[Sequence[int]], boo
     True for the full list `numbers`. Every fault in the result is needed for the failure, unless the search stopped
     after `MAX_SHRINK_RUNS` tests.
     """
-    kept, parts, runs = list(numbers), 2, 0
+    kept = list(numbers)
+    parts = 2
+    runs = 0
     if fails(()):
         return ()
     while len(kept) > 1 and runs < MAX_SHRINK_RUNS:
@@ -179,7 +181,8 @@ def minimize_faults(numbers: Sequence[int], fails: Callable[[Sequence[int]], boo
             rest = kept[:start] + kept[start + size :]
             runs += 1
             if fails(rest):
-                kept, parts = rest, max(2, parts - 1)
+                kept = rest
+                parts = max(2, parts - 1)
                 break
             if runs >= MAX_SHRINK_RUNS:
                 break

@@ -22,7 +22,8 @@ from hourglass.devtools.simulator.schedule_invariants import EVENT_STARTS_LABEL,
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
-ALL, NONE = "all", "none"
+ALL = "all"
+NONE = "none"
 SEEDS_PER_REPORT = 100
 """Number of seeds between updates of the report file, so that a long run can be stopped without losing results."""
 

@@ -12,7 +12,8 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, PhaseIndex, WorkflowId
 
-ACCEPTING_CONSUMER, REVERTING_CONSUMER = Address(b"\xc1" * ADDRESS_BYTES), Address(b"\xc2" * ADDRESS_BYTES)
+ACCEPTING_CONSUMER = Address(b"\xc1" * ADDRESS_BYTES)
+REVERTING_CONSUMER = Address(b"\xc2" * ADDRESS_BYTES)
 CRE_RECEIVER = Address(b"\xc3" * ADDRESS_BYTES)
 """The address of the simulated consumer that uses the Chainlink Runtime Environment (CRE) interface. This interface
 passes neither an execution's initiator nor its sequence number.

@@ -171,9 +171,12 @@ class SimulatedDestinationChain:
         Raises RevertedError wherever the contract would revert, and ValueError for a malformed report or certificate.
         """
         (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
-        state, home = self.ledger.latest_block.state, self.ledger.home
-        newest, signed = self._table_timestamp(), Certificate.decode(certificate)
-        now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
+        state = self.ledger.latest_block.state
+        home = self.ledger.home
+        newest = self._table_timestamp()
+        signed = Certificate.decode(certificate)
+        now = self.ledger.head.timestamp
+        expires_at = int.from_bytes(report[-WORD_BYTES:], "big")
         if now > expires_at:
             raise revert_error("ReportExpired", expires_at)
         expiring = expiring_report_id(report_id(self.operator_set, decoded_report), expires_at)
@@ -216,7 +219,8 @@ class ByzantineRelayer:
 
         If the phase has no result, the request uses a fabricated result.
         """
-        state, home = self.chain.ledger.latest_block.state, self.chain.ledger.home
+        state = self.chain.ledger.latest_block.state
+        home = self.chain.ledger.home
         phase_key = request.slot.execution_id, request.slot.phase_index
         if phase_key[0] not in state.executions or phase_key not in state.attempt_starts:
             return None
@@ -229,7 +233,8 @@ class ByzantineRelayer:
         except RevertedError:
             return None
         (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
-        operator_set, newest = self.chain.operator_set, self.chain.ledger.latest_block.state.tables
+        operator_set = self.chain.operator_set
+        newest = self.chain.ledger.latest_block.state.tables
         report_key = report_id(operator_set, decoded_report)
         timestamp = newest[operator_set][-1].reference_timestamp
         slot = report_slot(home.chain_id, REPORTS, report_key, timestamp)

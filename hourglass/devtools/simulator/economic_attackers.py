@@ -84,7 +84,8 @@ class EconomicAttackers:
 
     def deliver_out_of_order(self, workflow: WorkflowId) -> None:
         """Start a third-party execution, and try to deliver certified results in reverse order."""
-        payload, fee = b"a stranger's %d" % self.random.getrandbits(32), self._quote(workflow)
+        payload = b"a stranger's %d" % self.random.getrandbits(32)
+        fee = self._quote(workflow)
         self.ledger.try_send(ExecuteWorkflow(workflow, payload, fee), self.services.third_party)
         state = self.ledger.latest_block.state
         for number, (execution_id, execution) in reversed(list(enumerate(state.executions.items(), 1))):
@@ -103,7 +104,8 @@ class EconomicAttackers:
 
         The attacker creates schedules, and then drains their deposits, pauses them or limits their spending.
         """
-        creator, workflow = self.services.owner.address, scheduled_workflow().definition.name
+        creator = self.services.owner.address
+        workflow = scheduled_workflow().definition.name
         schedules = self.ledger.latest_block.state.schedules
         own_schedules = [address for address, each in schedules.items() if each.owner == self.owner.address]
         limits = SpendingLimits(ETHER, 100 * GWEI)
@@ -119,7 +121,8 @@ class EconomicAttackers:
                 build_create_for_events_call(SCHEDULES, creator, workflow, event, limits, ETHER), self.owner
             )
             return
-        target, zero_limits = self.random.choice(own_schedules), SpendingLimits(0, 0, 0)
+        target = self.random.choice(own_schedules)
+        zero_limits = SpendingLimits(0, 0, 0)
         function, *arguments = self.random.choice(
             (
                 ("withdraw", MAX_UINT256),

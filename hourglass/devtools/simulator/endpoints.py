@@ -36,7 +36,9 @@ class EndpointFaults:
 
     def clear(self) -> None:
         """Remove all faults."""
-        self.failure_rate, self.stalls, self.lag = 0.0, False, 0
+        self.failure_rate = 0.0
+        self.stalls = False
+        self.lag = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +51,8 @@ class _FaultyEndpoint:
 
     async def serve(self) -> int:
         """Delay or fail one request, and return the number of blocks by which its response lags."""
-        faults, lag = self.faults, self.faults.lag
+        faults = self.faults
+        lag = self.faults.lag
         if lag or faults.stalls:
             self.exposure.slow_at = asyncio.get_running_loop().time()
         if faults.stalls:

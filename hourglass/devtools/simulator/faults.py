@@ -56,7 +56,8 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
         return
     node = world.nodes[fault.target % len(world.nodes)]
     agent = world.agents[fault.target % len(world.agents)]
-    hub, ledger = world.hub, world.ledger
+    hub = world.hub
+    ledger = world.ledger
 
     async def set_during_fault(target: object, attribute: str, faulty: object, normal: object) -> None:
         setattr(target, attribute, faulty)

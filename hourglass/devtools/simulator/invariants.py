@@ -315,7 +315,8 @@ class InvariantChecker:
         accepted a result of the same or a newer execution.
         """
         state = self.ledger.latest_block.state
-        execution, number = state.executions[execution_id], execution_number(state, execution_id)
+        execution = state.executions[execution_id]
+        number = execution_number(state, execution_id)
         acted = state.processed_results.get(CRE_RECEIVER, ())
         creator = state.workflows[execution.workflow_id].creator
         return execution.initiator == creator and all(
@@ -353,14 +354,18 @@ class InvariantChecker:
 
     def check_paid_streams(self, calm_since: float) -> None:
         """Check that the paid streams were settled, refunded and renewed, and count these transactions."""
-        books, counts = self.stream_fees.check_final_state(calm_since), self.counts
-        counts.settlements, counts.corrections = sum(map(len, books.periods.values())), books.corrections
-        counts.refunds, counts.renewals = books.closes.total(), len(books.renewals)
+        books = self.stream_fees.check_final_state(calm_since)
+        counts = self.counts
+        counts.settlements = sum(map(len, books.periods.values()))
+        counts.corrections = books.corrections
+        counts.refunds = books.closes.total()
+        counts.renewals = len(books.renewals)
         self.vault.check_charges(calm_since)
 
     def check_payouts(self) -> None:
         """Check the operators' pay from the at-cost vault, and count its transactions."""
-        books, counts = self.vault.check_payouts(), self.counts
+        books = self.vault.check_payouts()
+        counts = self.counts
         counts.recounts, counts.payouts = books.counts["Recounted"], books.counts["PoolPaid"]
         counts.corrections += books.counts["AbsencesCorrected"]
         counts.refunds += sum(
@@ -381,7 +386,8 @@ class InvariantChecker:
 
         Every authorized execution or task that started after this period must have succeeded without a retry.
         """
-        history, state = self.oracle.history, self.ledger.latest_block.state
+        history = self.oracle.history
+        state = self.ledger.latest_block.state
         history.update(self.oracle.clock())
         head = next(history.heads_since(self.oracle.clock()))
         for execution_id, execution in state.executions.items():

@@ -141,7 +141,8 @@ def derive_bls_key(number: int) -> LocalBlsSigner:
     return LocalBlsSigner(SecretKey.from_entropy(entropy), default_backend())
 
 
-ADMIN, RELAYER = derive_account("admin"), derive_account("relayer of the adversary")
+ADMIN = derive_account("admin")
+RELAYER = derive_account("relayer of the adversary")
 
 
 @dataclass(slots=True)
@@ -313,7 +314,8 @@ class SimulatedNetwork:
 
     async def execute(self) -> ExecutionId:
         """Start an execution of the next main workflow."""
-        number, self._executions = self._executions, self._executions + 1
+        number = self._executions
+        self._executions = self._executions + 1
         chosen_workflow = self.workflows[(self.seed + number) % len(self.workflows)]
         return await self.execute_workflow(chosen_workflow, f"execution {number}".encode())
 
@@ -383,7 +385,8 @@ class SimulatedNetwork:
 
     def open_tasks(self) -> list[TaskHash]:
         """List the TaskMailbox tasks that are still waiting for a result and have not expired."""
-        tasks, now = self.ledger.latest_block.state.tasks, self.ledger.head.timestamp
+        tasks = self.ledger.latest_block.state.tasks
+        now = self.ledger.head.timestamp
         return [task_hash for task_hash, task in tasks.items() if task.status_at(now) is TaskStatus.CREATED]
 
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
@@ -402,12 +405,14 @@ class SimulatedNetwork:
     async def attack_watch(self) -> None:
         """Attack the `watch`. In half of the seeds, the relayer stops early, so that only aggregators send calls."""
         self.activate_tick_adversary(only_watches=True)
-        random, trace = seeded_random(self.seed, "relayer"), partial(self._trace_tactic, "relayer")
+        random = seeded_random(self.seed, "relayer")
+        trace = partial(self._trace_tactic, "relayer")
         relayer = ActionRelayer(derive_account("relayer of ticks"), self.coalition, random, trace)
         await relayer.relay_for(random.choice((STARTS_FOR_S // 2, STARTS_FOR_S + WATCH_TIMEOUT_S)))
 
     def _build_agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
-        name, is_committed = f"agent {index}", _is_committed_to_judge(self.seed, index)
+        name = f"agent {index}"
+        is_committed = _is_committed_to_judge(self.seed, index)
         if is_committed:
             self.checker.oracle.committed.add(keys.operator)
         shipped = _agent_config(self.destination_chain is not None, is_committed, self.plan.own_tables)
@@ -759,7 +764,8 @@ def _set_up_schedules(ledger: Ledger, seed: int) -> SimulatedSchedules:
 
 def _set_up_economic_attackers(services: SimulatedSchedules, seed: int) -> EconomicAttackers:
     """Register the insurable workflow, and set up the economic attackers and the insurance offer."""
-    ledger, definition = services.ledger, insurable_workflow().definition
+    ledger = services.ledger
+    definition = insurable_workflow().definition
     ledger.send(RegisterWorkflow(definition), ADMIN)
     ledger.mine()
     insurable = workflow_id(CHAIN_ID, STATE_MACHINE, ADMIN.address, definition.name, 1)

@@ -61,14 +61,18 @@ TERMS = Terms(
     PROTOCOL,
 )
 """A tick costs more than a recount, except during a fee spike."""
-AT_COST_PROBABILITY, SWAP_PROBABILITY, ABSENTEE_PROBABILITY = 0.75, 0.25, 0.4
+AT_COST_PROBABILITY = 0.75
+SWAP_PROBABILITY = 0.25
+ABSENTEE_PROBABILITY = 0.4
 AMPLE_WEI = 100 * ETHER
 BALANCE_TRIES = 3
 """The starts that the creator sends without ether, before it concludes that its budget is spent."""
 READING_CHAIN_ID = ChainId(10)
 """A chain on which contracts read the streams. It is simulated only as far as it accepts or rejects operator tables."""
 MINING_WAIT_S = 4.0
-THIRD_PARTY_PROBABILITY, CANCEL_PROBABILITY, TIGHT_LIMIT_PROBABILITY = 0.3, 0.25, 0.3
+THIRD_PARTY_PROBABILITY = 0.3
+CANCEL_PROBABILITY = 0.25
+TIGHT_LIMIT_PROBABILITY = 0.3
 REJECTION_COUNTS = (0, 1, 1, 2)
 """The possible numbers of times that the reading chain rejects the stream's operator table."""
 
@@ -129,7 +133,8 @@ class PaidStreams:
 
     def set_up(self) -> None:
         """Install the vault, register the workflow and fund the creator's renewal account, in the next block."""
-        script, account = self.script, renewal_account_address(self.creator.address)
+        script = self.script
+        account = renewal_account_address(self.creator.address)
         limits = SpendingLimits(ETHER if script.is_at_cost else script.per_day_wei, 100 * GWEI)
         calls: list[Call] = [
             RegisterWorkflow(self._definition),
@@ -195,7 +200,8 @@ class PaidStreams:
 
     def claim_shares(self) -> None:
         """Claim every operator's share of every settled stream. Anyone may send a claim."""
-        state, meter = self.ledger.latest_block.state, self._meter
+        state = self.ledger.latest_block.state
+        meter = self._meter
         for stream, stored in state.fees.streams.items():
             workflow = state.workflows[state.executions[stream.execution].workflow_id]
             table = state.table(workflow.operator_set(stream.phase), stored.progress.reference_timestamp)
@@ -205,7 +211,8 @@ class PaidStreams:
 
     async def execute(self, payer: Account, label: bytes = b"paid by ") -> ExecutionId:
         """Start the stream. The simulation can drop the transaction, so it is sent again until it is mined."""
-        state, payload = self.ledger.latest_block.state, label + payer.address
+        state = self.ledger.latest_block.state
+        payload = label + payer.address
         (workflow,) = (key for key, known in state.workflows.items() if known.definition == self._definition)
         tries = BALANCE_TRIES if state.at_cost.is_installed and payer == self.creator else 0
         while True:

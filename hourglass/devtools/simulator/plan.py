@@ -249,7 +249,8 @@ def choose_byzantine_operators(plan: Plan, seed: int, weights: Collection[int]) 
     """Choose the Byzantine operators' indexes. They hold under a third of the stake, so an honest quorum remains."""
     if FaultKind.OPERATOR_LIES not in plan.faults:
         return frozenset()
-    random, total = seeded_random(seed, "liars"), sum(weights)
+    random = seeded_random(seed, "liars")
+    total = sum(weights)
     order = list(enumerate(weights))
     random.shuffle(order)
     chosen: set[int] = set()

@@ -46,7 +46,8 @@ class ScheduleChecker:
         """List the executions that schedules should have started but have not, as descriptions. A start that the
         schedule cannot pay for is left out.
         """
-        now, found = self.ledger.head.timestamp, []
+        now = self.ledger.head.timestamp
+        found = []
         for address, schedule in self._creator_schedules():
             if isinstance(schedule.kind, TimedScheduleState):
                 due = schedule.kind.due_occurrence(schedule.limits.runs, now).at

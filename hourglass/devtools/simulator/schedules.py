@@ -27,7 +27,8 @@ from hourglass.workflow.starting_event import StartingEvent
 
 EMITTER = Address(b"\xe7" * ADDRESS_BYTES)
 MOVED_TOPIC = keccak(b"Moved(uint256)")
-GWEI, ETHER = 10**9, 10**18
+GWEI = 10**9
+ETHER = 10**18
 SPARE_GAS_WEI = ETHER
 """A start's extra over the at-cost vault's quote. A fee spike can use up the quoted gas, and aggregators then wait."""
 TIMED_SCHEDULE_COUNT = 1
@@ -86,7 +87,8 @@ class SimulatedSchedules:
                 build_create_call(SCHEDULES, self.owner.address, workflow, terms, limits, now, ETHER),
                 self.owner,
             )
-        trigger, limits = ChainEvent(EMITTER, (MOVED_TOPIC,)), SpendingLimits(ETHER, 100 * GWEI)
+        trigger = ChainEvent(EMITTER, (MOVED_TOPIC,))
+        limits = SpendingLimits(ETHER, 100 * GWEI)
         self.ledger.try_send(
             build_create_for_events_call(SCHEDULES, self.owner.address, workflow, trigger, limits, ETHER),
             self.owner,
@@ -169,14 +171,16 @@ class Keeper:
 
     def set_up(self) -> None:
         """Register the first release and create its schedule, in the next block."""
-        random, now = self.random, self.ledger.head.timestamp
+        random = self.random
+        now = self.ledger.head.timestamp
         payload = b"".join(
             bytes([random.randrange(SCHEDULE_DURATION_S + 20), random.choice(ALARM_LENGTHS_S)])
             for _ in range(random.choice(ALARM_COUNTS))
         )
         terms = build_schedule(KEEPER_INTERVAL_S, payload=payload, overlap="wait")
         self.ends_at = now + SCHEDULE_DURATION_S
-        terms, limits = replace(terms, ends_at=self.ends_at), SpendingLimits(ETHER, 100 * GWEI)
+        terms = replace(terms, ends_at=self.ends_at)
+        limits = SpendingLimits(ETHER, 100 * GWEI)
         self._publish(1)
         name = keeper_workflow(1).definition.name
         self.ledger.try_send(

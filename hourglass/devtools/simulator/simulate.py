@@ -76,8 +76,10 @@ NO_ALARM_PROBABILITY = 0.1
 MONITORS = 2
 """The number of monitors in a simulation. Each alarm gives the adversary only one tick in which to suppress it."""
 
-HOUR_S, DAY_S = 3_600, 86_400
-PAYOUT_WAIT_S, CORRECTION_WAIT_S = 7 * DAY_S, 3 * DAY_S
+HOUR_S = 3_600
+DAY_S = 86_400
+PAYOUT_WAIT_S = 7 * DAY_S
+CORRECTION_WAIT_S = 3 * DAY_S
 REACTION_S = 120
 """The time limit for the aggregators to send what is due."""
 RESTART_PROBABILITY = 0.5
@@ -459,7 +461,8 @@ async def _register(world: SimulatedNetwork, *works: CompiledWorkflow) -> list[W
 
 async def run_payouts(world: SimulatedNetwork) -> None:
     """Skip to the at-cost vault's payouts and past their corrections, and check the pay. Operators send nothing."""
-    vault, random = world.checker.vault, seeded_random(world.seed, "payouts")
+    vault = world.checker.vault
+    random = seeded_random(world.seed, "payouts")
     for agent in world.agents:
         await agent.stop()
     if vault.absentees:

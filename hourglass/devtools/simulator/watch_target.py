@@ -13,7 +13,8 @@ from hourglass.testing.fakes.chain.rules import ContractModel, ContractState
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ChainTime
 
-TARGET, FORWARDER = Address(b"\xc4" * ADDRESS_BYTES), Address(b"\xc5" * ADDRESS_BYTES)
+TARGET = Address(b"\xc4" * ADDRESS_BYTES)
+FORWARDER = Address(b"\xc5" * ADDRESS_BYTES)
 CHECKER = "checker()(bool,bytes)"
 SERVE, SWEEP = (keccak(name)[:SELECTOR_BYTES] for name in (b"serve(bytes,bytes)", b"sweep(bytes,bytes)"))
 """The function that the forwarder's list allows, and one that it lacks."""

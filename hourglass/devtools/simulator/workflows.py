@@ -25,16 +25,24 @@ from hourglass.workflow.streams.series import Series
 TIMEOUT_S = 60
 INTERVAL_S = 8
 TICKS = 3
-STREAM_S, STREAM_INTERVAL_S = 24, 6
-PAID_STREAM_S, PAID_INTERVAL_S = 80, 12
-RACING_STREAM_S, RACING_INTERVAL_S = 24, 2
+STREAM_S = 24
+STREAM_INTERVAL_S = 6
+PAID_STREAM_S = 80
+PAID_INTERVAL_S = 12
+RACING_STREAM_S = 24
+RACING_INTERVAL_S = 2
 MARKETS = ("BTC", "ETH", "SOL")
 """The keys of the racing keyed stream. Every honest operator reports all of them."""
-MONITOR_INTERVAL_S, MONITOR_TICKS = 3, 5
+MONITOR_INTERVAL_S = 3
+MONITOR_TICKS = 5
 ALARM_TICKS = (2, 3)
 """The ticks at which the monitor's alarm can begin. Enough ticks follow to show that a stop came late."""
-KEEPER_INTERVAL_S, KEEPER_BACKOFF_S = 6, 20
-WATCH_INTERVAL_S, WATCH_DEPTH, WATCH_MAX_AGE_S, WATCH_GAS_LIMIT = 6, 2, 24, 400_000
+KEEPER_INTERVAL_S = 6
+KEEPER_BACKOFF_S = 20
+WATCH_INTERVAL_S = 6
+WATCH_DEPTH = 2
+WATCH_MAX_AGE_S = 24
+WATCH_GAS_LIMIT = 400_000
 WATCH_RESTART_S, WATCH_TIMEOUT_S = 45, 80
 """An execution ticks for a minute, so its last ticks alternate with those of its successor."""
 MAX_ALARM_LAG_S = 3
@@ -42,7 +50,8 @@ MAX_ALARM_LAG_S = 3
 OBSERVATION_SPREAD = 50
 """Upper bound on the difference between honest observations of the same value."""
 BASE = 1_000
-BN254_SET, ECDSA_SET = 1, 2
+BN254_SET = 1
+ECDSA_SET = 2
 ON_BN254: dict[str, Any] = {"operator_set": BN254_SET, "threshold": "66.67%", "timeout": TIMEOUT_S}
 ON_ECDSA = ON_BN254 | {"operator_set": ECDSA_SET}
 """Options shared by all phases on the ECDSA operator set."""
@@ -158,7 +167,8 @@ def monitor_workflow() -> CompiledWorkflow:
 
     @workflow.continuous(interval=MONITOR_INTERVAL_S, updates=MONITOR_TICKS, **ON_ECDSA)
     async def monitor(ctx: Context) -> int:
-        seen, alarm = noisy_observation(ctx.operator, ctx.payload), alarm_tick("monitor", ctx.payload)
+        seen = noisy_observation(ctx.operator, ctx.payload)
+        alarm = alarm_tick("monitor", ctx.payload)
         if alarm is not None and ctx.tick >= alarm:
             raise EarlyStop(seen)
         return seen

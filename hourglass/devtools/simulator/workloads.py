@@ -63,7 +63,8 @@ WATCH_PROBABILITY = 0.3
 """The probability that a simulation with neither a fee vault nor a keeper has a `watch`."""
 STARTS_FOR_S = 3 * WATCH_RESTART_S + 10
 """The time for which the schedule starts executions. In a short simulation, the last two follow the heavy faults."""
-BURSTS, BURST_SIZES = 5, (1, 1, 2, 5)
+BURSTS = 5
+BURST_SIZES = (1, 1, 2, 5)
 PADDINGS = (0, 0, 0, 2_000)
 OBSTACLE_LENGTHS_S = (0, 8, WATCH_MAX_AGE_S + 12)
 """The periods for which calls revert or are not allowed. The longest outlasts its first ticks."""
@@ -198,8 +199,12 @@ class Watch:
 
     def set_up(self) -> None:
         """Deploy the contracts. Register the workflow and create its schedule in the next block."""
-        ledger, creator, compiled = self.ledger, self.creator.address, watch_workflow()
-        home, definition, now = ledger.home, compiled.definition, ledger.head.timestamp
+        ledger = self.ledger
+        creator = self.creator.address
+        compiled = watch_workflow()
+        home = ledger.home
+        definition = compiled.definition
+        now = ledger.head.timestamp
         forwarder = replace(
             build_forwarder(home, creator, definition, 0, ledger.head.number),
             max_age_s=WATCH_MAX_AGE_S,

@@ -124,7 +124,8 @@ def estimate_month(
     """Return the cost of the workflow's time-based schedules, or None if it has none."""
     if not schedules:
         return None
-    phases, actions = definition.phases, find_actions(definition)
+    phases = definition.phases
+    actions = find_actions(definition)
     routine = [index for index in range(len(phases)) if index not in {*actions, *definition.fallbacks}]
     executions = sum(_count_executions(schedule, idle_duration_s(definition)) for schedule in schedules)
     fixed = sum((_phase_cost(definition, index, tariff) for index in routine), Cost(tariff.start_gas()))
@@ -236,7 +237,8 @@ def _phase_cost(definition: WorkflowDefinition, index: int, tariff: Tariff) -> C
 
 def _stream_cost(stream: PhaseDefinition, tariff: Tariff) -> Cost:
     """Return the fee for all ticks of a stream, and the gas for settling it and refunding the deposit."""
-    ticks, rate = tick_schedule_of(stream.metadata, 0, stream.timeout_s), tariff.stream_rate
+    ticks = tick_schedule_of(stream.metadata, 0, stream.timeout_s)
+    rate = tariff.stream_rate
     if tariff.terms is not None:
         return Cost(fee=ticks.tick_count * tariff.terms.tick_price(ticks.interval_s))
     if not _closing_gas(tariff) or rate is None:

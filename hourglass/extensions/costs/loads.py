@@ -73,15 +73,19 @@ class Load:
     @classmethod
     def of(cls, service: Service, tariff: Tariff) -> "Load":
         """Return the load of a service. `tariff` must have the terms of an `AtCostVault`."""
-        definition, schedules, terms = service.definition, service.schedules, tariff.terms
+        definition = service.definition
+        schedules = service.schedules
+        terms = tariff.terms
         assert terms is not None, "only an AtCostVault has budgets"
-        month, execution = (
-            estimate_month(definition, schedules, tariff),
-            estimate_execution(definition, tariff, bool(service.event_schedules)),
-        )
-        idle, starts, action, busy = Cost(), 0.0, Cost(), 0.0
+        month = estimate_month(definition, schedules, tariff)
+        execution = estimate_execution(definition, tariff, bool(service.event_schedules))
+        idle = Cost()
+        starts = 0.0
+        action = Cost()
+        busy = 0.0
         if month is not None:
-            idle, starts = month.idle.times(1 / MONTH_DAYS), month.executions / MONTH_DAYS
+            idle = month.idle.times(1 / MONTH_DAYS)
+            starts = month.executions / MONTH_DAYS
             action = month.action or Cost()
             gaps_s = [interval_of(phase) for phase in definition.phases if alarm_plan_of(phase)]
             most = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
@@ -96,13 +100,15 @@ class Load:
         )
         if service.event_schedules or not schedules:
             events = BUSY_DAY_STARTS * max(1, service.event_schedules)
-            action, busy = execution, busy + events
+            action = execution
+            busy = busy + events
             concurrent += max(1, service.event_schedules)
         phase_fees = tariff.phase_fee * len(definition.phases)
         day_fees = phase_fees
         for phase in definition.phases:
             if phase.is_stream:
-                interval_s, attempts = interval_of(phase), max(phase.options.max_attempts, 1)
+                interval_s = interval_of(phase)
+                attempts = max(phase.options.max_attempts, 1)
                 ticks = min(ceil(phase.timeout_s / interval_s) * attempts, ceil(DAY_S / interval_s))
                 day_fees += ticks * terms.tick_price(interval_s)
         locked_fees = phase_fees + terms.most_tick_fees(definition)

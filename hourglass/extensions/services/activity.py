@@ -60,7 +60,8 @@ class ActivityCounter:
 
     async def add_receiver(self, reader: ReceiverReader, receiver: Receiver) -> None:
         """Count a receiver's effects, and what the author paid for their gas."""
-        window, creator = reader.window, reader.latest.creator
+        window = reader.window
+        creator = reader.latest.creator
         effects = await (reader.update_logs(receiver) if receiver.feed else reader.delivered_logs(receiver))
         transactions = {log.tx_hash: log.block for log in effects}
         await self.add_actions(window, transactions.values())
@@ -98,7 +99,8 @@ async def _current_vault(window: Window) -> Address | None:
 async def _charges(
     window: Window, vault: Address, creator: Address, starts: Sequence[Start], schedules: Collection[Address]
 ) -> AsyncIterator[tuple[int, int]]:
-    own, throttle = {start.execution for start in starts}, LoopThrottle()
+    own = {start.execution for start in starts}
+    throttle = LoopThrottle()
     for event, signs in CHARGES.items():
         for log in await window.logs(VAULT, vault, event):
             if log.topics[1] in own:

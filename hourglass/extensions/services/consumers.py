@@ -84,7 +84,8 @@ class ConsumerReader:
         return self.window.chain.chain_id == self.sources.chain.chain_id
 
     async def _consumer_of(self, version: RegisteredWorkflow, index: PhaseIndex) -> Consumer | None:
-        deliveries, reports = self.sources.deliveries, self.sources.reports
+        deliveries = self.sources.deliveries
+        reports = self.sources.reports
         if self._is_source:
             return None if deliveries is None else await deliveries.get_consumer(version.workflow_id, index)
         chain_id = self.window.chain.chain_id
@@ -143,9 +144,11 @@ class ConsumerReader:
 
     async def _describe_last_effect(self, receiver: Receiver, logs: Sequence[ChainLog]) -> ServiceEffect:
         """Describe the latest delivery. Empty results hide no earlier one among the executions that were read."""
-        runs, effects = {bytes(run.state.execution_id): run for run in self.runs}, []
+        runs = {bytes(run.state.execution_id): run for run in self.runs}
+        effects = []
         for log in takewhile(lambda log: log.topics[1] in runs, reversed(logs)):
-            run, index = runs[log.topics[1]], PhaseIndex(int.from_bytes(log.topics[2]))
+            run = runs[log.topics[1]]
+            index = PhaseIndex(int.from_bytes(log.topics[2]))
             if (completed := run.state.phase(index).completed) is not None:
                 effects.append((log, decode_result(completed.result, run.version.definition.phases[index])))
         log, result = max(effects, key=lambda each: bool(each[1].data), default=(logs[-1], None))
@@ -166,7 +169,8 @@ class ConsumerReader:
         self, undelivered: Sequence[Start], receiver: Receiver, consumer: Consumer
     ) -> AsyncIterator[Undelivered]:
         """Yield the calls that later deliveries do not make up for: a timer's may be empty, and a debt remains."""
-        source, executions = self.window_of_source, {start.execution for start in self.starts}
+        source = self.window_of_source
+        executions = {start.execution for start in self.starts}
         logs = await source.logs(
             MACHINE, source.chain.state_machine, "PhaseCompleted", None, receiver.phase.to_bytes()
         )
@@ -209,7 +213,8 @@ class ConsumerReader:
         for run in self.runs:
             if end := run.completions.get(receiver.phase):
                 ends[run.state.execution_id] = end.block
-        starts, superseded = [], set[bytes]()
+        starts = []
+        superseded = set[bytes]()
         for start in self.starts:
             # On the source chain, a simulation tells whether the consumer still needs an earlier execution's result.
             if self._is_source or start.payload not in superseded or start.execution in delivered:
@@ -253,8 +258,11 @@ class ConsumerReader:
 
     async def _examine(self, run: Run, receiver: Receiver) -> Undelivered | None:
         """Return why a result is not delivered, or None if the consumer does not need it."""
-        chain, deliveries, end = self.sources.chain, self.sources.deliveries, run.completions[receiver.phase]
-        execution, completed = run.state.execution_id, run.state.phase(receiver.phase).completed
+        chain = self.sources.chain
+        deliveries = self.sources.deliveries
+        end = run.completions[receiver.phase]
+        execution = run.state.execution_id
+        completed = run.state.phase(receiver.phase).completed
         missing = Undelivered(execution, end.at)
         if deliveries is None or completed is None:
             return missing

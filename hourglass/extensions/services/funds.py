@@ -39,7 +39,8 @@ async def read_vault_funds(
     installed: Sequence[Address] = (),
 ) -> AsyncIterator[ServiceFunds]:
     """Yield the ether in the source chain's vaults, schedules and renewal account. Raises ChainError."""
-    chain, chain_id = window.chain, window.chain.chain_id
+    chain = window.chain
+    chain_id = window.chain.chain_id
     current = await window.view(MACHINE, chain.state_machine, "feeVault")
     vaults = dict.fromkeys((current, *reversed(installed)))
     sponsored = [each for each in schedules if each.sponsor is not None and each.is_active]
@@ -71,7 +72,8 @@ async def read_vault_funds(
 
 async def read_gas_funds(window: Window, creator: Address, feeds: Sequence[Address]) -> ServiceFunds | None:
     """Return the author's gas deposit on a chain, with a forecast from its recent payments. Raises ChainError."""
-    deposits, now = await GasDeposits.of_sponsor(window.chain, creator), window.head.timestamp
+    deposits = await GasDeposits.of_sponsor(window.chain, creator)
+    now = window.head.timestamp
     if not ((account := await deposits.account(creator)).balance or account.has_terms):
         return None
     reserves = [(await deposits.reserve(creator, feed)).all_reserves for feed in feeds[:1]]
@@ -85,8 +87,10 @@ async def read_gas_funds(window: Window, creator: Address, feeds: Sequence[Addre
 
 async def _measure_payments(window: Window, payments: Sequence[ChainLog]) -> SpendingRate:
     """Return the rate of a gas deposit's latest days, or of the whole window if that is higher."""
-    amounts, now = [fields_of("GasDeposits", log)["amount"] for log in payments], window.head.timestamp
-    spent, span_s = RecentSpending(), now - await window.time_of(payments[0].block)
+    amounts = [fields_of("GasDeposits", log)["amount"] for log in payments]
+    now = window.head.timestamp
+    spent = RecentSpending()
+    span_s = now - await window.time_of(payments[0].block)
     if span_s < DAY_S and len(payments) >= MAX_LOGS:
         return SpendingRate(sum(amounts) * DAY_S / max(span_s, 1))  # Earlier payments were not read.
     days = await window.cache.days_of([log.block for log in payments], window.head)

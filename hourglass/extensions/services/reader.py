@@ -84,7 +84,8 @@ class ServiceReader:
 
         The events of the `urgent` transactions are read first.
         """
-        facts, chain = ServiceFacts(name=name, creator=creator), self.sources.chain
+        facts = ServiceFacts(name=name, creator=creator)
+        chain = self.sources.chain
         with one_reading():
             latest = await chain.latest_workflow(creator, name)
             if latest is None or not (schedules := await list_event_schedules(self.sources, creator, name)):
@@ -164,18 +165,21 @@ class _Survey:
 
     async def open_window(self, chain: Chain, days: int) -> Window:
         cache = self.logs.setdefault(chain.chain_id, RecentLogs(chain))
-        is_source, cache.cut_at = chain is self.sources.chain, 0
+        is_source = chain is self.sources.chain
+        cache.cut_at = 0
         floor = BlockNumber(await chain.start_block() + 1 if is_source else 0)
         # Another chain's clock may differ.
         window = await Window.open(cache, days, self.created_at - (0 if is_source else DAY_S), floor)
         with self.noting_failure(f"The current state of chain {chain.chain_id}"):
             await chain.check_lag(window.head, chain.clock())
-        age_s, blocks = self.facts.now - self.created_at, window.head.number - window.first
+        age_s = self.facts.now - self.created_at
+        blocks = window.head.number - window.first
         is_young = age_s < YOUNG_S or blocks < YOUNG_BLOCKS
         return replace(window, may_stop=self.window.may_stop if self.window else is_young)
 
     async def run(self) -> None:
-        sources, chain = self.sources, self.sources.chain
+        sources = self.sources
+        chain = self.sources.chain
         latest = await chain.latest_workflow(self.creator, self.facts.name)
         self.facts = replace(self.facts, now=(await chain.head()).timestamp, latest=latest)
         if latest is None:
@@ -299,7 +303,8 @@ class _Survey:
         schedules: Sequence[ScheduleOverview],
         renewal: RenewalAccount | None,
     ) -> None:
-        sources, failures = self.sources, len(self.facts.unread)
+        sources = self.sources
+        failures = len(self.facts.unread)
         lifetime = replace(await window.with_earlier_blocks(self.created_at), may_stop=True)
         vaults = await list_vaults(lifetime)
         locking = dict.fromkeys(
@@ -370,7 +375,9 @@ class _Survey:
         return [funds] if funds else []
 
     async def _read_tables(self, latest: RegisteredWorkflow) -> list[TableUse]:
-        checks, source, uses = self.sources.tables, self.sources.chain.chain_id, []
+        checks = self.sources.tables
+        source = self.sources.chain.chain_id
+        uses = []
         for index, phase in enumerate(latest.definition.phases):
             table = await checks[source](TableId(latest.operator_set(PhaseIndex(index)), LATEST))
             max_age_s = table.receiver.max_age_s if table and table.receiver else 0
@@ -395,7 +402,8 @@ class _Survey:
 
     def compare_receivers(self) -> None:
         """Note the declared consumers and feeds that the chains lack, as after an interrupted publication."""
-        latest, source = self.facts.latest, self.sources.chain.chain_id
+        latest = self.facts.latest
+        source = self.sources.chain.chain_id
         if latest is None or self.facts.searched_since is None or self.sources.deliveries is None:
             return
         names = [phase.name for phase in latest.definition.phases]
@@ -431,7 +439,8 @@ class _Survey:
     async def count_activity(self) -> Sequence[DayActivity] | None:
         if self.window is None or self.facts.searched_since is None or self.facts.lacks_history:
             return None
-        counter, now = ActivityCounter(Counter(), Counter()), self.window.head.timestamp
+        counter = ActivityCounter(Counter(), Counter())
+        now = self.window.head.timestamp
         await counter.add_executions(self.window, self.creator, self.starts, self.starters)
         for reader, receivers in self.readers:
             # Several phases can share a forwarder.

@@ -107,7 +107,8 @@ class ReceiverReader(ConsumerReader):
         )
 
     async def _as_pulled_feed(self, address: Address) -> Receiver | None:
-        window, definition = self.window, self.latest.definition
+        window = self.window
+        definition = self.latest.definition
         if await window.view(FEED, address, "workflowNameHash") != keccak(definition.name.encode()):
             return None
         index, creator = [
@@ -128,7 +129,8 @@ class ReceiverReader(ConsumerReader):
         return replace(read, feed=FeedFacts(0, read.feed.is_halted))
 
     async def _obstacles(self, receiver: Receiver) -> AsyncIterator[Obstacle]:
-        window, where = self.window, f"{receiver.address} on chain {receiver.chain_id}"
+        window = self.window
+        where = f"{receiver.address} on chain {receiver.chain_id}"
         guard = await window.view(
             "GuardedDeliveries", receiver.address if receiver.feed else self.deliveries, "guard"
         )
@@ -218,7 +220,9 @@ class ReceiverReader(ConsumerReader):
 
     async def _first_absences_gas(self, receiver: Receiver) -> int:
         """Return the gas for the latest tick's absent operators that the verifier has not stored."""
-        chain, count, weight_types = self.window.chain, 0, 1
+        chain = self.window.chain
+        count = 0
+        weight_types = 1
         # An ECDSA certificate has no non-signers.
         with suppress(ValueError, RevertedError):
             certificate = Certificate.decode(StreamProof.decode(self._idle_proof(receiver)).certificate)
@@ -232,14 +236,16 @@ class ReceiverReader(ConsumerReader):
 
     async def _add_sending(self, receiver: Receiver) -> Receiver:
         """Add what the current aggregators would meet. Without a deposit, one of them may pay by agreement."""
-        chain, creator = self.window.chain, self.latest.creator
+        chain = self.window.chain
+        creator = self.latest.creator
         target = receiver.address if receiver.feed else self.deliveries
         deposits = await GasDeposits.of_sponsor(chain, creator)
         listed = (await deposits.account(creator)).relayers
         aggregators = await self.sources.chain.aggregators() or listed or (creator,)
         is_forwarder = sends_calls(self.latest.definition.phases[receiver.phase])
         # A rare need would show too late that the deposit cannot pay for an action.
-        least_gas, refusals = 0, []
+        least_gas = 0
+        refusals = []
         if is_forwarder:
             least_gas = await self._expected_action_gas(receiver) + await self._first_absences_gas(receiver)
         for sender in aggregators:
@@ -299,14 +305,16 @@ class ReceiverReader(ConsumerReader):
         return await self.window.logs(FEED, receiver.address, "AnswerUpdated")
 
     async def _latest_actions(self, receiver: Receiver) -> tuple[ChainLog, ...]:
-        chain, topic = self.window.chain, load_contract(STREAM_FORWARDER).event_topic("Forwarded")
+        chain = self.window.chain
+        topic = load_contract(STREAM_FORWARDER).event_topic("Forwarded")
         if not narrow_range_of(chain):
             return await self.update_logs(receiver)
         block = await self.window.view(STREAM_FORWARDER, receiver.address, "actedInBlock")
         return await chain.logs_matching(receiver.address, (topic,), block, block) if block else ()
 
     async def _add_forwarder(self, receiver: Receiver) -> Receiver:
-        effect, where = None, "" if self._is_source else f" on chain {receiver.chain_id}"
+        effect = None
+        where = "" if self._is_source else f" on chain {receiver.chain_id}"
         if logs := await self._latest_actions(receiver):
             at = await self.window.time_of(logs[-1].block)
             effect = ServiceEffect(at, f"acted through {receiver.address}{where}", receiver=receiver.address)
@@ -314,7 +322,9 @@ class ReceiverReader(ConsumerReader):
         return replace(receiver, last_effect=effect, feed=FeedFacts(0, False), is_paid=is_paid)
 
     async def _add_feed(self, receiver: Receiver) -> Receiver:
-        window, feed, phase = self.window, receiver.address, self.latest.definition.phases[receiver.phase]
+        window = self.window
+        feed = receiver.address
+        phase = self.latest.definition.phases[receiver.phase]
         if sends_calls(phase):
             return await self._add_forwarder(receiver)
         rule = decode_continuous_metadata(phase.metadata).deliver_when
@@ -326,7 +336,8 @@ class ReceiverReader(ConsumerReader):
             )
             stored_at = {value.key: value.time for value in values}
             is_halted = any(value.time > stored_at.get(value.key, value.time) for value in rejected)
-            price, time = None, max(stored_at.values(), default=0)
+            price = None
+            time = max(stored_at.values(), default=0)
         else:
             price, time = await window.view(FEED, feed, "stored") or (
                 await window.view(FEED, feed, "latestAnswer"),
@@ -338,7 +349,8 @@ class ReceiverReader(ConsumerReader):
                 and (logs := await self.update_logs(receiver))
                 and (value := decode_feed_value(logs[-1]))
             ):
-                price, time = value.price, value.time
+                price = value.price
+                time = value.time
         effect = None
         if time:
             decimals = await window.view(FEED, feed, "decimals") or 0
@@ -361,7 +373,8 @@ async def find_retirement(window: Window, policy: Address, definition: bytes) ->
     if current == definition != pending[0]:
         return Retirement(policy, pending[1], pending[1] + overlap_s)
     since = (window.head.timestamp - delay_s - overlap_s) // DAY_S * DAY_S
-    first, found = (await window.with_earlier_blocks(since)).first, None
+    first = (await window.with_earlier_blocks(since)).first
+    found = None
     topics = [load_contract(POLICY).event_topic(name) for name in ("DefinitionProposed", "Vetoed")]
     logs = await window.cache.find(policy, (None,), first, window.head, window.may_stop)
     events = [log for log in logs if log.topics[0] in topics]
@@ -384,18 +397,21 @@ async def probe_delivery(
     schedule: ScheduleOverview,
 ) -> Obstacle | None:
     """Simulate the delivery of an empty result of the schedule's next execution. Raises ChainError."""
-    timing, now = schedule.usage and schedule.usage.timing, window.head.timestamp
+    timing = schedule.usage and schedule.usage.timing
+    now = window.head.timestamp
     payload = timing.payload if timing else EVENT_PAYLOAD
     subject = f"{receiver.address} on chain {receiver.chain_id} rejects what the schedule {schedule.schedule} starts"
     if receiver.feed is not None:
         return await _probe_stream(window, version, receiver, schedule.schedule, payload, subject)
-    initiator, errors = schedule.schedule, dict[str, Reason | None](DELIVERY_ERRORS)
+    initiator = schedule.schedule
+    errors = dict[str, Reason | None](DELIVERY_ERRORS)
     if not receiver.is_on_source and not (
         (policy := await window.view("GuardedFixedCall", receiver.address, "policy"))
         and await window.view("TrustPolicy", policy, "listsStarters")
     ):
         # `RemoteDeliveries` confirms a starter only during a delivery. The trigger's rule checks the source chain.
-        initiator, errors["InitiatorNotTrusted"] = version.creator, None
+        initiator = version.creator
+        errors["InitiatorNotTrusted"] = None
     workflow = version.workflow_id, version.creator, version.definition.name, version.version
     result = bytes(WORD_BYTES), LATEST_NUMBER, *workflow, initiator, now, receiver.phase, now, payload, b""
     call = CallContract(receiver.address, load_contract("GuardedFixedCall").encode_call("onResult", result))
@@ -436,10 +452,12 @@ async def probe_idle_tick(
 
 async def probe_forwarder(window: Window, version: RegisteredWorkflow, receiver: Receiver) -> Obstacle | None:
     """Name the setting that does not fit the `watch`. This needs no tick, and works with release 0.8.0's build."""
-    subject, index = f"{receiver.address} on chain {receiver.chain_id}", receiver.phase
+    subject = f"{receiver.address} on chain {receiver.chain_id}"
+    index = receiver.phase
     if await window.view(STREAM_FORWARDER, receiver.address, "actedInBlock") is None:
         return Obstacle(Reason.CONSUMER_FAILED, f"{subject} is not a {STREAM_FORWARDER}.")
-    phase, operator_set = version.definition.phases[index], version.operator_set(index)
+    phase = version.definition.phases[index]
+    operator_set = version.operator_set(index)
     expected = {
         "workflowCreator": version.creator,
         "workflowNameHash": keccak(version.definition.name.encode()),

@@ -49,7 +49,9 @@ class RecentLogs:
     ) -> tuple[ChainLog, ...]:
         """Return the matching logs from block `first` on, oldest first. Topics are padded to a word."""
         query = emitter, tuple(topic and topic.rjust(WORD_BYTES, b"\0") for topic in topics)
-        known, start, kept = self._scans.get(query), first, tuple[ChainLog, ...]()
+        known = self._scans.get(query)
+        start = first
+        kept = tuple[ChainLog, ...]()
         if known is not None and known.first <= first:
             start = max(first, min(known.last, head.number) - REORG_DEPTH)
             kept = tuple(log for log in known.logs if first <= log.block < start)
@@ -61,7 +63,9 @@ class RecentLogs:
             if len(found := (*logs, *found)) >= MAX_LOGS:
                 break
         if reached > start and len(found) < MAX_LOGS:
-            first, kept, self.cut_at = reached, (), self.cut_at or reached
+            first = reached
+            kept = ()
+            self.cut_at = self.cut_at or reached
         found = (*kept, *found)[-MAX_LOGS:]
         self._scans.pop(query, None)
         self._scans[query] = _Scan(first, head.number, found)

@@ -119,7 +119,9 @@ async def find_starts(
     window: Window, latest: RegisteredWorkflow, own: set[Address], deliveries: Deliveries | None
 ) -> list[Start]:
     """Return the executions of these accounts and of the trusted starters, latest first. Raises ChainError."""
-    chain, starts, throttle = window.chain, list[Start](), LoopThrottle()
+    chain = window.chain
+    starts = list[Start]()
+    throttle = LoopThrottle()
     registered = await window.logs(MACHINE, chain.state_machine, "WorkflowRegistered", None, latest.creator)
     async for version in versions_back_from(chain, latest, MAX_VERSIONS):
         find = partial(
@@ -178,7 +180,9 @@ class RunReader:
         """Return an execution's state. Raises ChainError."""
         if (known := self._ended.get(start.execution)) is not None:
             return known
-        state, completions, last = None, {}, start.block
+        state = None
+        completions = {}
+        last = start.block
         read = partial(window.chain.execution_events, start.execution)
         ranges = search_in_ranges(read, start.block, window.head.number)
         async for _, events in _guided(window, start) if start.block < window.cache.cut_at else ranges:

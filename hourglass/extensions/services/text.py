@@ -20,7 +20,8 @@ from hourglass.workflow.schedules.runway import is_running_out
 from hourglass.workflow.schedules.terms import DAY_S
 
 IMMINENT_S = 600
-MAX_PROBLEMS, MAX_LOST_EVENTS = 5, 10
+MAX_PROBLEMS = 5
+MAX_LOST_EVENTS = 10
 MAX_RESULT_CHARS = 160
 PROBLEM_LABELS = {
     ServiceState.UNHEALTHY: "blocked by",

@@ -89,7 +89,8 @@ async def read_trigger(
     """
     if not schedule.is_active or (schedules := sources.schedules) is None:
         return Trigger(schedule)
-    deliveries, now = sources.deliveries, window.head.timestamp
+    deliveries = sources.deliveries
+    now = window.head.timestamp
     is_trusted = deliveries is None or await deliveries.is_sponsored_initiator(
         latest.workflow_id, schedule.schedule
     )
@@ -102,7 +103,8 @@ async def read_trigger(
         )
         due = PossibleStart(await window.time_of(occurrence.at), occurrence.at)
     elif (at := schedule.due_at or schedule.next_at) is not None and at <= now:
-        occurrence, due = Occurrence(schedule.schedule, at), PossibleStart(at)
+        occurrence = Occurrence(schedule.schedule, at)
+        due = PossibleStart(at)
     else:
         return trigger
     # An endpoint rejects a simulation from an account without ether.

@@ -30,8 +30,10 @@ async def deploy_locally(
 
     If the network has a second chain, the destination contracts and the feeds' policies are deployed there.
     """
-    deployment, config = network.deployment, local_chain_config(network.anvil, network.deployment)
-    project, outlines = load_project(folder), outlines or Outlines(folder)
+    deployment = network.deployment
+    config = local_chain_config(network.anvil, network.deployment)
+    project = load_project(folder)
+    outlines = outlines or Outlines(folder)
     async with EvmChain.connect(config) as chain:
         sender = ReportingSender.from_config(chain, deployment.admin, config)
         sender.progress = progress = progress or Progress()

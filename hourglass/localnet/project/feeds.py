@@ -22,7 +22,8 @@ async def register_with_feeds(payer: Payer, workflow: Workflow, folder: Path | N
     Raises ConfigError if a feed is invalid, or would reject or misread the workflow's values. Raises ChainError.
     """
     payer = replace(payer, project=folder or payer.project)
-    project, definition = ProjectConfig() if folder is None else load_project(folder), workflow.compile()
+    project = ProjectConfig() if folder is None else load_project(folder)
+    definition = workflow.compile()
     known = {payer.chain.chain_id, *(other.chain_id for other in payer.network.chains)}
     feeds = [
         feed
@@ -36,7 +37,8 @@ async def register_with_feeds(payer: Payer, workflow: Workflow, folder: Path | N
         definition = with_release(definition, release_of(latest.definition))
     await register(payer, with_feeds(definition, feeds), policy_timeout_s=inf)
     for policy, chain_id in dict.fromkeys((feed.config.policy, feed.chain_id) for feed in feeds):
-        version, plan = await payer.chain.latest_workflow(payer.address, workflow.name), Plan()
+        version = await payer.chain.latest_workflow(payer.address, workflow.name)
+        plan = Plan()
         assert version is not None
         assert folder is not None
         users = [feed for feed in feeds if (feed.config.policy, feed.chain_id) == (policy, chain_id)]

@@ -50,7 +50,8 @@ async def deploy_at_known_addresses(
     folder: Path, anvil: DevelopmentChain, deployment: Deployment
 ) -> dict[str, Address]:
     """Deploy the project's contracts and mocks, and return their addresses by name. Raises ConfigError."""
-    recorded, deployed = read_addresses(folder, LOCAL_CHAIN), dict[str, Address]()
+    recorded = read_addresses(folder, LOCAL_CHAIN)
+    deployed = dict[str, Address]()
     resolved = await resolve_locally(folder, anvil, deployment, Outlines(folder, reuses_imports=True))
     project = resolved.config
     for name in (*project.policies, *project.all_contracts):

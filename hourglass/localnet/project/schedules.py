@@ -85,14 +85,17 @@ async def fund_workflow(
     Without a declared deposit, the balance gets `default_wei`. Without a declared budget, each workflow raises the
     budget by what it needs. Raises ConfigError or ChainError.
     """
-    funding, definitions = project.funding, [with_feeds(workflow.compile(), feeds)]
+    funding = project.funding
+    definitions = [with_feeds(workflow.compile(), feeds)]
     needs = find_needs(definitions, payer.chain.chain_id, bool(project.feeds))
     split = split_funding(funding, needs, payer.chain.chain_id)
     budget = await vault.budget(payer.address)
     found = await forecast_on_network(vault, [Service.of(workflow)])
-    deposit_wei, per_day = default_wei, budget + found.advised_budget
+    deposit_wei = default_wei
+    per_day = budget + found.advised_budget
     if split.balance is not None:
-        deposit_wei, per_day = split.balance.deposit, split.balance.per_day or per_day
+        deposit_wei = split.balance.deposit
+        per_day = split.balance.per_day or per_day
     await payer.send(vault.build_set_budget_call(per_day, 0 if budget else deposit_wei))
 
     destinations = {

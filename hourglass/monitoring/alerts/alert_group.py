@@ -77,7 +77,8 @@ class AlertGroup:
 
     def evaluate(self, metrics: MetricHistory, cause_of: CauseOf) -> None:
         """Evaluate the rule on the current metrics and update the state of its alerts."""
-        now, held = metrics.now, self.rule.condition.evaluate(metrics)
+        now = metrics.now
+        held = self.rule.condition.evaluate(metrics)
         for labels, value in held.items():
             known = self.alerts.get(labels)
             alert = Alert(
@@ -154,7 +155,8 @@ DAY_S = 86_400
 def _humanize_duration(seconds: float) -> str:
     if abs(seconds) < 60:
         return f"{seconds:.4g}s"
-    sign, left = "-" if seconds < 0 else "", int(abs(seconds))
+    sign = "-" if seconds < 0 else ""
+    left = int(abs(seconds))
     days, left = divmod(left, DAY_S)
     hours, left = divmod(left, 3_600)
     minutes, left = divmod(left, 60)

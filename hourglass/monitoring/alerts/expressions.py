@@ -43,7 +43,9 @@ class MetricHistory:
         The first update only sets the baseline. A series that appears later has grown from zero: a counter with a
         label such as the operator has no sample before its first event.
         """
-        before, self._values, self.now = self._values, defaultdict(dict), now
+        before = self._values
+        self._values = defaultdict(dict)
+        self.now = now
         for family in families:
             for sample in family.samples:
                 labels = frozenset(sample.labels.items())
@@ -224,7 +226,8 @@ class _BinaryExpression(Expression):
 
     def matching_value_pairs(self, metrics: MetricHistory) -> dict[Labels, tuple[float, float]]:
         """Pair the values of two operands by their labels. Label sets that only one operand has are omitted."""
-        left, right = self.left.evaluate(metrics), self.right.evaluate(metrics)
+        left = self.left.evaluate(metrics)
+        right = self.right.evaluate(metrics)
         if isinstance(self.left, Constant | Now):
             return {labels: (left[NO_LABELS], value) for labels, value in right.items()}
         if isinstance(self.right, Constant | Now):

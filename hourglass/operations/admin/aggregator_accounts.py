@@ -89,7 +89,8 @@ async def _transfer_funds(former: Payer, new: Address) -> int:
 
     Raises ConfigError if the old account has pending transactions.
     """
-    chain, address = former.chain, former.address
+    chain = former.chain
+    address = former.address
     if await chain.next_nonce(address) != await chain.mined_nonce(address):
         raise invalid_config_error(f"{address} has pending transactions: wait until they are mined.")
     for vault in await find_reachable_vaults(former):

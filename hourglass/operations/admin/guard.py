@@ -158,12 +158,14 @@ async def veto_policy(payer: Payer, address: Address, revoked: bytes | None) -> 
     `revoked` is a definition hash that the policy also stops trusting. Raises ChainError, also if the policy admitted
     the version before the veto was mined.
     """
-    chain, abi = payer.chain, load_contract("TrustPolicy")
+    chain = payer.chain
+    abi = load_contract("TrustPolicy")
     candidate = await chain.view_or_none(load_contract("GuardedPriceFeed"), address, "policy") or address
     if await chain.view_or_none(abi, candidate, "guard") is None:
         return None
     policy = DeployedContract(chain, candidate, abi)
-    before, (pending, admitted_at) = await policy.read_one("current"), await policy.read("pending")
+    before = await policy.read_one("current")
+    (pending, admitted_at) = await policy.read("pending")
     receipt = None
     # `revoke` reverts for a hash that is neither pending nor trusted by then, and the veto must happen anyway.
     if revoked and any(revoked) and (revoked == pending or await policy.read_one("isTrusted", revoked)):
@@ -188,6 +190,7 @@ async def veto_policy(payer: Payer, address: Address, revoked: bytes | None) -> 
             f"Execute this batch before {format_timestamp(admitted_at)}. From then on, the policy trusts "
             f"0x{pending.hex()}, and only `--revoke` with that hash removes it.",
         )
-    topic, logs = policy.contract.event_topic("Vetoed"), await payer.chain.transaction_logs(receipt.tx_hash)
+    topic = policy.contract.event_topic("Vetoed")
+    logs = await payer.chain.transaction_logs(receipt.tx_hash)
     dropped = next(log.topics[1] for log in logs if log.topics[:1] == (topic,))
     return Veto(policy.address, has_revoked, dropped if any(dropped) else None)

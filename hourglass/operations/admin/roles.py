@@ -36,7 +36,8 @@ async def set_role(
 
     Raises ConfigError if the last admin would be removed, or if the payer cannot act as an admin. Raises ChainError.
     """
-    chain, role = payer.chain, ROLES[name]
+    chain = payer.chain
+    role = ROLES[name]
     if await has_role(chain, role, account) == granted:
         return None
     if name == "admin" and not granted and len(await role_holders(chain, role)) == 1:

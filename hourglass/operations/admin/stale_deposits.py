@@ -38,7 +38,8 @@ async def find_stale_deposits(
     Raises ChainError. Unless `is_strict` is set, a chain that cannot be read causes only a warning.
     """
     search = _Search(former, new, frozenset(aggregators) - {former})
-    stale, creators = list[StaleDeposit](), list[Address]()
+    stale = list[StaleDeposit]()
+    creators = list[Address]()
     for config in (None, *payer.network.chains):
         try:
             if config is None:

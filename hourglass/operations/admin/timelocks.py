@@ -26,7 +26,8 @@ class OpenOperation:
         `salt` is needed if the timelock logs none. Raises ConfigError if the operation is not ready at the chain's
         time `now`, or if its salt is unknown. Raises ChainError.
         """
-        timelock, name = self.timelock, f"0x{self.id.hex()}"
+        timelock = self.timelock
+        name = f"0x{self.id.hex()}"
         if (ready_at := await timelock.read_one("getTimestamp", self.id)) > now:
             raise invalid_config_error(f"Operation {name} is not ready until {format_timestamp(ready_at)}.")
         search = timelock.find_operation(self.id, ready_at, await earliest_scheduling(timelock, since))

@@ -113,7 +113,8 @@ class FeePlanner:
     # ── Executions ────────────────────────────────────────────────────────────────────────────────────
 
     async def _plan_cancellations(self, follows_schedules: bool) -> None:
-        scope, payer = self.scope, self.scope.payer
+        scope = self.scope
+        payer = self.scope.payer
         executions = {
             execution: name
             for name in scope.names
@@ -210,7 +211,9 @@ class FeePlanner:
     # ── Withdrawals ───────────────────────────────────────────────────────────────────────────────────
 
     async def _plan_deposit(self, account: OwnedAccount) -> None:
-        payer, vaults, address = self.scope.payer, self.scope.vaults, account.address
+        payer = self.scope.payer
+        vaults = self.scope.vaults
+        address = account.address
         what = f"the deposit and refunds of {account.label}"
 
         async def withdraw() -> None:
@@ -224,7 +227,8 @@ class FeePlanner:
 
     async def _plan_balance(self, vault: AnyVault, closed: Sequence[OwnedAccount], is_current: bool) -> None:
         """Revoke what may spend the owner's balance and withdraw it, unless another service needs it."""
-        scope, payer = self.scope, self.scope.payer
+        scope = self.scope
+        payer = self.scope.payer
         deliveries = payer.network.chain.deliveries and Address.parse(payer.network.chain.deliveries)
         spenders = await _find_spenders(vault, payer.address) if is_current else {}
         budget = await vault.budget(payer.address)

@@ -43,7 +43,8 @@ async def _list_effects(payer: Payer, view: ExecutionView, version: RegisteredWo
     if deliveries is None or not view.resolved:
         return effects
     consumers = await read_consumers(payer, version)
-    delivered, certified = list[PhaseIndex](), list[PhaseIndex]()
+    delivered = list[PhaseIndex]()
+    certified = list[PhaseIndex]()
     for index in sorted({index for index, _ in consumers}):
         if await _has_deliverable_result(deliveries, view, version, index):
             number = await deliveries.get_execution_number(view.execution_id)

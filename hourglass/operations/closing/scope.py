@@ -107,11 +107,14 @@ async def read_scope(payer: Payer, names: Sequence[str], former: Collection[str]
     `former` names the workflows that were removed from the project. They are closed too unless they still run,
     because a workflow may have moved to another project.
     """
-    chain, owner = payer.chain, payer.address
+    chain = payer.chain
+    owner = payer.address
     accounts = await find_owned_accounts(chain, payer.network.chain, owner)
-    buyer_accounts, vaults = await find_buyer_accounts(payer), await find_vaults(chain)
+    buyer_accounts = await find_buyer_accounts(payer)
+    vaults = await find_vaults(chain)
     initiators = [owner, *(account.address for account in accounts)]
-    locks, now = await find_locks(vaults, [*initiators, *buyer_accounts]), (await chain.head()).timestamp
+    locks = await find_locks(vaults, [*initiators, *buyer_accounts])
+    now = (await chain.head()).timestamp
     others = {
         account.workflow: f"schedule {account.address}"
         for account in accounts
@@ -140,9 +143,11 @@ async def _is_in_use(
 
     Starts from before the end of the workflow's last schedule do not count, because ending it stopped that service.
     """
-    chain, since = payer.chain, ChainTime(max(0, now - IN_USE_DAYS * DAY_S))
+    chain = payer.chain
+    since = ChainTime(max(0, now - IN_USE_DAYS * DAY_S))
     ids = [version.workflow_id for version in await recent_versions(chain, latest)]
-    first, key = await find_block_at_time(chain, since), (payer.address, latest.definition.name)
+    first = await find_block_at_time(chain, since)
+    key = (payer.address, latest.definition.name)
     ends = [await find_end_block(chain, own.address, first) for own in accounts if own.workflow == key]
     starters = {
         logged.event.initiator

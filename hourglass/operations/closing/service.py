@@ -116,7 +116,9 @@ class _Run:
             await payer.sender.finish_previous_run()
 
     async def make_plan(self, scope: Scope) -> ClosePlan:
-        payer, plan, consumers = self.payer, ClosePlan(self.returned), Consumers(scope)
+        payer = self.payer
+        plan = ClosePlan(self.returned)
+        consumers = Consumers(scope)
         with payer.progress.step("Finding the money"):
             # Insurance comes first, because cancelling an overdue execution would forfeit its payout.
             await plan_insurance(plan, scope)
@@ -143,7 +145,8 @@ class _Run:
 
     async def apply(self, plan: ClosePlan) -> ClosePlan:
         """Apply a plan and its successors. Return the plan that describes what is left."""
-        source_id, reverts = self.payer.chain.chain_id, list[tuple[int, HourglassError]]()
+        source_id = self.payer.chain.chain_id
+        reverts = list[tuple[int, HourglassError]]()
         for _ in range(MAX_ROUNDS):
             reverts = await self._apply_steps(plan)
             try:
@@ -219,9 +222,11 @@ def require_contracts(network: NetworkConfig) -> None:
     """Raise ConfigError if the network lacks a contract without which closing would overlook money."""
     chain = network.chain
     if chain.schedules is None:
-        setting, missed = "schedules", "leave schedules running with their deposits"
+        setting = "schedules"
+        missed = "leave schedules running with their deposits"
     elif chain.deliveries is None:
-        setting, missed = "deliveries", "miss the renewal account and the consumers"
+        setting = "deliveries"
+        missed = "miss the renewal account and the consumers"
     else:
         return
     raise invalid_config_error(
@@ -233,7 +238,8 @@ def require_contracts(network: NetworkConfig) -> None:
 
 async def find_unsearched_chains(scope: Scope) -> list[tuple[int, HourglassError]]:
     """Return an error for each chain that the network file lacks, and on which a recent version had a consumer."""
-    payer, chain_ids = scope.payer, set[int]()
+    payer = scope.payer
+    chain_ids = set[int]()
     try:
         for reports in await _find_reports(payer):
             for latest in (own for name, own in scope.registered.items() if name in scope.names):
@@ -252,7 +258,8 @@ async def find_unsearched_chains(scope: Scope) -> list[tuple[int, HourglassError
 
 async def _find_reports(payer: Payer) -> list[EvmReports]:
     """Return the network's `Reports`, or else its CREATE2 deployments. A network with one chain has none."""
-    chain, config = payer.chain, payer.network.chain
+    chain = payer.chain
+    config = payer.network.chain
     if (named := await open_reports(chain, config)) is not None:
         return [named]
     related = str(chain.state_machine), str(config.deliveries)
@@ -273,7 +280,8 @@ class Consumers:
         A feed's own views do not identify it, because one deposit serves every network on its chain.
         """
         if self._users is None:
-            payer, users = self.scope.payer, []
+            payer = self.scope.payer
+            users = []
             for name, latest in self.scope.registered.items():
                 for version in await recent_versions(payer.chain, latest):
                     for (index, at), consumer in (await read_consumers(payer, version)).items():
@@ -291,7 +299,9 @@ async def plan_gas(plan: ClosePlan, payer: Payer, consumers: Consumers) -> None:
 
 
 async def _plan_deposit(plan: ClosePlan, payer: Payer, deposits: GasDeposits, consumers: Consumers) -> None:
-    scope, chain_id, owner = consumers.scope, payer.chain.chain_id, payer.address
+    scope = consumers.scope
+    chain_id = payer.chain.chain_id
+    owner = payer.address
     account = await deposits.account(owner)
     if not account.balance and not account.has_terms:
         return
@@ -355,7 +365,8 @@ async def plan_insurance(plan: ClosePlan, scope: Scope) -> None:
 
     An offer is a service of its own, so it stays unless its workflow is one of those to close.
     """
-    payer, chain = scope.payer, scope.payer.chain
+    payer = scope.payer
+    chain = scope.payer.chain
     for cover in await find_covers(payer):
         offers = await _choose_offers(plan, scope, cover)
         first_step = len(plan.steps)
@@ -375,7 +386,8 @@ async def plan_insurance(plan: ClosePlan, scope: Scope) -> None:
 
 async def _choose_offers(plan: ClosePlan, scope: Scope, cover: EvmCover) -> dict[int, str]:
     """Return the description of each offer to close, by number, and report the payer's other offers as kept."""
-    payer, chosen = scope.payer, {}
+    payer = scope.payer
+    chosen = {}
     for offer in await cover.list_offers():
         if offer.underwriter != payer.address:
             continue
@@ -391,13 +403,16 @@ async def _choose_offers(plan: ClosePlan, scope: Scope, cover: EvmCover) -> dict
 
 
 async def _plan_settlements(plan: ClosePlan, scope: Scope, cover: EvmCover, offers: Sequence[int]) -> None:
-    payer, chain = scope.payer, scope.payer.chain
+    payer = scope.payer
+    chain = scope.payer.chain
     now = (await chain.head()).timestamp
     for event in await search_events(cover, "Covered"):
-        execution, is_underwriter = event["executionId"], event["offerId"] in offers
+        execution = event["executionId"]
+        is_underwriter = event["offerId"] in offers
         if not is_underwriter and event["buyer"] != payer.address:
             continue
-        wei, view = await cover.insured_amount_wei(execution), await chain.execution(execution)
+        wei = await cover.insured_amount_wei(execution)
+        view = await chain.execution(execution)
         if not wei or view is None or (version := await chain.workflow(view.workflow_id)) is None:
             continue
         if not scope.includes((version.creator, version.definition.name)):

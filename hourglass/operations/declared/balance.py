@@ -50,13 +50,20 @@ class Part:
     @classmethod
     async def read(cls, site: DeploymentSite, at: AtCostVault | GasDeposits, names: Iterable[str]) -> "Part":
         """Return the part of the project whose workflows have these names."""
-        owner, machine = site.target.address, site.source.chain.state_machine
+        owner = site.target.address
+        machine = site.source.chain.state_machine
         if isinstance(at, AtCostVault):
-            label, can_record, account = "balance in the fee vault", at.has_overdraft, await at.account(owner)
-            limit, balance = account.budget, account.balance
+            label = "balance in the fee vault"
+            can_record = at.has_overdraft
+            account = await at.account(owner)
+            limit = account.budget
+            balance = account.balance
         else:
-            label, can_record, deposit = "gas deposit", at.is_shareable, await at.account(owner)
-            limit, balance = deposit.per_day, deposit.balance
+            label = "gas deposit"
+            can_record = at.is_shareable
+            deposit = await at.account(owner)
+            limit = deposit.per_day
+            balance = deposit.balance
         keys = [keccak(machine + name.encode()) for name in dict.fromkeys(names) if can_record]
         own, total = await at.part_of(owner, keys)
         is_misplaced = bool(own and keys[1:]) and (await at.part_of(owner, keys[:1]))[0] != own
@@ -81,7 +88,8 @@ class Part:
 
     async def write(self, own: int, limit: int | None = None, wei: int = 0) -> None:
         """Record the part, set the account's limit unless it is None, and add to the balance."""
-        payer, contract = self.site.target, self.contract
+        payer = self.site.target
+        contract = self.contract
         if isinstance(contract, AtCostVault):
             if limit is not None:
                 await payer.send(contract.build_set_part_call(self.keys, own, limit, wei))
@@ -94,7 +102,8 @@ class Part:
             await send_to_deposits(payer, contract.address, "deposit", payer.address, value_wei=wei)
         if limit is not None and limit != self.limit:
             latest = replace(contract, block=await payer.chain.head())
-            account, relayers = await latest.account(payer.address), await latest.relayers(payer.address)
+            account = await latest.account(payer.address)
+            relayers = await latest.relayers(payer.address)
             await send_terms(payer, contract.address, limit, account.max_gas_price, relayers)
 
     async def top_up(self, wei: int, per_day: int | None) -> int | None:
@@ -109,10 +118,12 @@ class Part:
 
     async def give_up(self, continuing: Iterable[Sequence[str]]) -> list[Step]:
         """Plan the project's end. `continuing` has the project of each service that stays, empty if it is unknown."""
-        limit, reason = max(self.limit - self.own, min(self.limit, self.others)), ""
+        limit = max(self.limit - self.own, min(self.limit, self.others))
+        reason = ""
         if not all([(await self.read(self.site, self.contract, workflow)).own for workflow in continuing]):
             # The limit may never have included this project's part.
-            limit, reason = self.limit, ", as before, because another service has no recorded part"
+            limit = self.limit
+            reason = ", as before, because another service has no recorded part"
         text = f"Give up the project's part of the {self.label}, which then pays {ETHER.format_amount(limit)} a day"
         step = Step(self.site.target.chain.chain_id, f"{text}{reason}.", partial(self.write, 0, limit))
         return [step] if self.own else []
@@ -153,7 +164,8 @@ class BalancePlanner:
         self, label: str, address: Address, balance_wei: int, has_ended: bool, is_schedule: bool = True
     ) -> bool:
         """Sponsor an account, or end its sponsorship if it has ended. Return True if it becomes sponsored."""
-        payer, chain_id = self.payer, self.payer.chain.chain_id
+        payer = self.payer
+        chain_id = self.payer.chain.chain_id
         is_sponsored = await self.vault.sponsors(payer.address, address)
         self._has_schedules |= is_schedule
         self._sponsors_a_schedule |= is_schedule and is_sponsored
@@ -176,7 +188,8 @@ class BalancePlanner:
 
         `deliveries` is the Deliveries contract, if the project has results to deliver.
         """
-        plan, owner = self.plan, self.payer.address
+        plan = self.plan
+        owner = self.payer.address
         part = await self._read_part()
         if deliveries is not None and (
             await lacks_allowance(self.vault, owner, deliveries)
@@ -210,7 +223,8 @@ class BalancePlanner:
 
     def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
         """Return the project's part, and the account's budget, which other projects may need and is never lowered."""
-        declared, current = self.budget.per_day, part.limit
+        declared = self.budget.per_day
+        current = part.limit
         if not current and (part.own or part.others or not is_new):
             self.plan.warn(
                 "The balance has no daily budget, so it pays for nothing. To continue, run `hourglass fees deposit 0 "
@@ -257,7 +271,8 @@ class BalancePlanner:
         return Step(payer.chain.chain_id, text, pay, wei, is_routine=not parts)
 
     async def _read_other_spending(self, review: FundingReview) -> int:
-        owner, names = self.payer.address, [definition.name for definition in review.forecast.definitions]
+        owner = self.payer.address
+        names = [definition.name for definition in review.forecast.definitions]
         schedules = await open_schedules(self.payer.chain, self.payer.network.chain)
         return 0 if schedules is None else await schedules.read_other_spending(owner, owner, names)
 
@@ -269,7 +284,8 @@ async def plan_delivery_credit(
     plan: Plan, payer: Payer, vault: FeeVault, budget: Budget, deliveries: Address
 ) -> None:
     """Add the steps by which a vault without budgets reimburses deliveries. Raises ChainError."""
-    chain_id, owner = payer.chain.chain_id, payer.address
+    chain_id = payer.chain.chain_id
+    owner = payer.address
     allowance = await vault.allowance(owner, deliveries)
     current = 0 if allowance is None else allowance.per_day
 

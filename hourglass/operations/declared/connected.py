@@ -65,7 +65,8 @@ async def find_feeds(
     A feed that is connected on a chain that the network lacks is included, so that no registration drops it.
     `integers` names the phases that return int. Raises ConfigError or ChainError.
     """
-    source_id, feeds = payer.chain.chain_id, list[DeclaredFeed]()
+    source_id = payer.chain.chain_id
+    feeds = list[DeclaredFeed]()
     known = [source_id, *(other.chain_id for other in payer.network.chains)]
     taken = dict.fromkeys(consumer_slots(definition, source_id), "the phase's `deliver_to`")
     configs = project.feeds_of(definition.name)
@@ -139,7 +140,8 @@ async def check_meanings(
     payer: Payer, folder: Path | None, definition: WorkflowDefinition, feeds: Sequence[DeclaredFeed]
 ) -> list[str]:
     """Run `check_known_feeds` with the declared feeds, including those that do not exist yet."""
-    planned, declared = [], {}
+    planned = []
+    declared = {}
     for feed in (feed for feed in feeds if feed.workflow == definition.name):
         with naming_settings(f"feeds.{feed.name}"):
             decimals = choose_decimals(feed.config.decimals, definition.phases[feed.phase])
@@ -222,8 +224,10 @@ async def _last_connected(
 
     Earlier versions are searched too, because a run may have stopped between a registration and its consumers.
     """
-    is_replaced, successor = False, None
-    current, phase = {other.name for other in definition.phases}, feed.phase_name
+    is_replaced = False
+    successor = None
+    current = {other.name for other in definition.phases}
+    phase = feed.phase_name
     async for version in versions_newest_first(payer.chain, payer.address, feed.workflow):
         names = [other.name for other in version.definition.phases]
         # A feed whose phase has moved must be found, so that the move is refused.
@@ -253,7 +257,8 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
     if (latest := await payer.chain.latest_workflow(payer.address, restored.name)) is None:
         return restored
     for phase, current in zip(restored.phases, latest.definition.phases, strict=False):
-        old, new = decimals_of(phase), decimals_of(current)
+        old = decimals_of(phase)
+        new = decimals_of(current)
         if None not in (old, new) and old != new:
             payer.progress.warn(
                 f"In this release, {phase.name!r} has {old} decimals, so feeds with {new} will reject its values."
@@ -275,7 +280,8 @@ async def keep_feeds_in_rollback(payer: Payer, restored: WorkflowDefinition) -> 
         except ConfigError as error:
             payer.progress.warn(f"The feed {name} is not taken into account. {error.detail}")
     payer.progress.warn(*describe_unreadable_chains(payer, feeds))
-    version, kept = replace(latest, definition=restored), []
+    version = replace(latest, definition=restored)
+    kept = []
     own = {consumer.account for consumer in consumer_slots(restored, payer.chain.chain_id).values()}
     for feed in feeds:
         if can_follow(feed, version):
@@ -319,7 +325,8 @@ async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> 
 
     An interrupted rollback leaves a version without consumers, so the version that it replaced is read too.
     """
-    names, digest = set[str](), definition_hash(restored)
+    names = set[str]()
+    digest = definition_hash(restored)
     async for version in versions_newest_first(payer.chain, payer.address, restored.name):
         consumers = await read_consumers(payer, version, search_destinations=True)
         names.update(version.definition.phases[index].name for index, _ in consumers)

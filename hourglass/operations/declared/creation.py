@@ -33,7 +33,8 @@ class NewSchedule:
         cls, plan: Plan, creator: ScheduleCreator, version: RegisteredWorkflow, starts: WorkflowStartRules
     ) -> "NewSchedule":
         """Choose the limits, and add the hold on the predecessor, which the creation must follow. Raises ChainError."""
-        key, timing = (creator.workflow, starts), next(iter(starts.times), None)
+        key = (creator.workflow, starts)
+        timing = next(iter(starts.times), None)
         defaults = await creator.fit_limits(version, timing)
         per_day_wei = plan.daily_limits.setdefault((key, creator.limits), defaults.per_day_wei)
         inheritance = plan.inheritances.get(key)
@@ -87,7 +88,9 @@ class NewSchedule:
 
     async def apply(self, renewal_wei: int = 0) -> CreatedSchedule:
         """Create the schedule unless it exists, and set it up. Raises ConfigError or ChainError."""
-        account, limits, inheritance = self.creator.account, self.limits, self.inheritance
+        account = self.creator.account
+        limits = self.limits
+        inheritance = self.inheritance
         if inheritance is not None and inheritance.runs is not None:
             # An occurrence can start between the plan and the hold.
             limits = replace(limits, runs=(await account.schedules.limits(inheritance.predecessor)).runs)
@@ -103,7 +106,8 @@ class NewSchedule:
             is_declared=creator.is_declared or self.unfinished is not None,
         )
         (created,) = await creator.create(self.starts, renewal_deposit_wei=renewal_wei)
-        address, overview = created.address, created.overview
+        address = created.address
+        overview = created.overview
         lacks_runs = overview.limits is not None and not overview.limits.runs
         # An owner who resumed it early has set a block from which the predecessor started events too.
         if (self.is_paused or lacks_runs) and not overview.is_paused:

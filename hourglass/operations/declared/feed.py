@@ -27,7 +27,8 @@ class ConnectedPhase:
         phase = self.phase
         if not phase.is_stream:
             return (self.index,)
-        keyed, operator_set = keyed_plan_of(phase), self.version.operator_set(self.index)
+        keyed = keyed_plan_of(phase)
+        operator_set = self.version.operator_set(self.index)
         return self.index, operator_set, stream_format_of(phase.metadata), keyed and keyed.interval_s
 
 

@@ -214,7 +214,8 @@ async def design_feed(
             terms.append(Term("max_age", "maxResultAge", default_s, exact_duration(default_s)))
         return FeedDesign("GuardedPriceFeed", terms, options)
 
-    operator_set, keyed = version.operator_set(index), keyed_plan_of(phase)
+    operator_set = version.operator_set(index)
+    keyed = keyed_plan_of(phase)
     terms += [
         Term("the AVS", "avs", operator_set.avs),
         Term("the phase's operator set", "operatorSetId", operator_set.number, str(operator_set.number)),

@@ -94,7 +94,8 @@ class PolicyPlanner:
                     self.plan.warn(warning)
 
     async def _terms(self) -> PolicyTerms:
-        config, target = self.project.policies[self.name], self.site.target
+        config = self.project.policies[self.name]
+        target = self.site.target
         if self._chain_id in self.project.owners:
             owner = Address.parse(self.project.owners[self._chain_id])
         else:
@@ -114,7 +115,8 @@ class PolicyPlanner:
         )
 
     async def _plan_policy(self) -> None:
-        terms, target = await self._terms(), self.site.target
+        terms = await self._terms()
+        target = self.site.target
         is_local = await is_local_network(self.site.source.chain)
         definition = self.version.definition
         latest = await self.site.source.chain.latest_workflow(self.version.creator, definition.name)
@@ -158,7 +160,8 @@ class PolicyPlanner:
         self.plan.steps.append(Step(self._chain_id, text, deploy))
 
     async def _check_policy(self, policy: TrustPolicy, feeds: Sequence[DeclaredFeed]) -> None:
-        terms, state = await self._terms(), await policy.state()
+        terms = await self._terms()
+        state = await policy.state()
         # An omitted term is the deployed policy's own. It constrains the workflow, and does not follow it.
         terms = replace(
             terms,
@@ -166,7 +169,8 @@ class PolicyPlanner:
             threshold=terms.threshold or state.rules.min_threshold,
             min_stake=state.rules.min_stake if terms.min_stake is None else terms.min_stake,
         )
-        wanted, actual = describe_rules(choose_rules(terms, self.version)), describe_rules(state.rules)
+        wanted = describe_rules(choose_rules(terms, self.version))
+        actual = describe_rules(state.rules)
         if differences := [
             f"`{name}` is {value} here and {actual[name]} there"
             for name, value in wanted.items()
@@ -186,7 +190,8 @@ class PolicyPlanner:
 
     async def _check_feed(self, feed: DeclaredFeed, *, is_listed: bool) -> None:
         assert feed.address is not None
-        chain, source = self.site.target.chain, self.site.source.chain
+        chain = self.site.target.chain
+        source = self.site.source.chain
         design = await design_feed(source, feed.config, self.version, feed.phase, is_new=False)
         subject = f"The feed {feed.address} on chain {feed.chain_id}"
         if (policy := await policy_of(chain, feed.address)) is None:
@@ -220,7 +225,8 @@ class PolicyPlanner:
 
     async def _warn_about_table_age(self, feed: DeclaredFeed, age_s: int) -> None:
         """Warn if the release's executions outlast the operator tables that an existing feed accepts."""
-        source, phase = self.site.source.chain, self.version.definition.phases[feed.phase]
+        source = self.site.source.chain
+        phase = self.version.definition.phases[feed.phase]
         state = await operator_set_state(source, self.version.operator_set(feed.phase), with_members=False)
         if warning := expiry_warning(age_s, phase, state, (await source.head()).timestamp):
             self.plan.warn(f"{feed.name} on chain {feed.chain_id}: {warning}")

@@ -85,8 +85,10 @@ async def find_covered(
     site: DeploymentSite, definitions: Sequence[WorkflowDefinition], feeds: Sequence[DeclaredFeed]
 ) -> list[Covered]:
     """Return the streams' feeds on a chain, and its deliveries contract if it is a destination of other results."""
-    chain, by_name = site.target.chain, {definition.name: definition for definition in definitions}
-    covered, has_results = [], False
+    chain = site.target.chain
+    by_name = {definition.name: definition for definition in definitions}
+    covered = []
+    has_results = False
     for feed in feeds:
         if feed.chain_id != chain.chain_id:
             continue
@@ -116,7 +118,8 @@ async def find_covered(
                     Covered(label, address, is_feed=False, call_gas=consumer.gas_limit, actions=costs)
                 )
             elif chain_id == chain.chain_id and definition.phases[index].is_stream:
-                label, rule = f"the updates of {consumer.account}", _rule_of(definition.phases[index])
+                label = f"the updates of {consumer.account}"
+                rule = _rule_of(definition.phases[index])
                 covered.append(Covered(label, _constant(consumer.account), rule=rule))
             elif chain_id == chain.chain_id:
                 has_results = True
@@ -130,7 +133,8 @@ async def find_result_destinations(payer: Payer, workflows: Sequence[str]) -> se
     ids: set[int] = set()
     for name in workflows if payer.network.chains and payer.network.chain.reports else ():
         if latest := await payer.chain.latest_workflow(payer.address, name):
-            phases, slots = latest.definition.phases, await read_consumers(payer, latest)
+            phases = latest.definition.phases
+            slots = await read_consumers(payer, latest)
             ids |= {at for index, at in slots if at != payer.chain.chain_id and not phases[index].is_stream}
     return ids
 
@@ -164,13 +168,16 @@ async def plan_gas(
     projects share the deposit, a higher daily limit stays. `advised_per_day` is the least part of a new project that
     declares none. With `has_delivered`, the project counts as paid without a record, which earlier builds lack.
     """
-    payer, chain_id = site.target, site.target.chain.chain_id
+    payer = site.target
+    chain_id = site.target.chain.chain_id
     command = f"hourglass gas limit ETHER --chain {chain_id}"
     deposits = await choose_deposits(payer.network, payer.chain, payer.address)
-    account, part = await deposits.account(payer.address), await Part.read(site, deposits, workflows)
+    account = await deposits.account(payer.address)
+    part = await Part.read(site, deposits, workflows)
     plan.warn(*await check_served(payer.network, deposits, payer.address))
     targets = {*await deposits.targets(payer.address)}
-    own, deliveries = await _find_own(payer.chain, targets, covered, workflows), {payer.chain.state_machine}
+    own = await _find_own(payer.chain, targets, covered, workflows)
+    deliveries = {payer.chain.state_machine}
     is_shared = bool(part.others or targets - own)
     # All projects' results use one contract. Its cover shows a payment only if some of the limit has no record.
     has_paid = part.own or has_delivered or (own if part.limit > part.others else own - deliveries)
@@ -179,7 +186,8 @@ async def plan_gas(
     declared = default if budget.per_day is None else budget.per_day
     per_day, limit = part.choose(declared, is_new)
     if is_stopped := account.has_terms and not part.limit and bool(part.own or is_shared):
-        per_day, limit = max(part.own, declared), 0
+        per_day = max(part.own, declared)
+        limit = 0
         problem = f"The gas deposit on chain {chain_id} has a daily limit of 0, so it pays for nothing."
         plan.warn(f"{problem} To continue, run `{command}`.")
     elif budget.per_day is None and not is_new:
@@ -264,7 +272,9 @@ class _GasPlanner:
 
     def plan_payment(self, workflows: Sequence[str], part: Part, per_day: int) -> None:
         """Plan the payment, together with the record of the project's part."""
-        payer, chain_id, wei = self.site.target, self._chain_id, self._unpaid_wei(self.account)
+        payer = self.site.target
+        chain_id = self._chain_id
+        wei = self._unpaid_wei(self.account)
 
         async def pay() -> None:
             # The plan did not see a payment that an interrupted run left pending.
@@ -293,9 +303,12 @@ class _GasPlanner:
         return self.budget.per_day or 0, price_wei or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI
 
     async def plan_terms(self) -> None:
-        account, limits, payer = self.account, self._limits, self.site.target
+        account = self.account
+        limits = self._limits
+        payer = self.site.target
         former = await self.deposits.relayers(payer.address)
-        current, relayers = (account.per_day, account.max_gas_price), await self._choose_relayers(former)
+        current = (account.per_day, account.max_gas_price)
+        relayers = await self._choose_relayers(former)
         if (limits, relayers) == (current, former):
             return
 
@@ -321,7 +334,8 @@ class _GasPlanner:
             return check_relayers(await add_aggregators(self.deposits, source, Relayers()))
         if former == Relayers():
             return former
-        aggregators, label = await source.aggregators(), f"The gas deposit on chain {self._chain_id}"
+        aggregators = await source.aggregators()
+        label = f"The gas deposit on chain {self._chain_id}"
         remedy = f"To change its relayers, use `hourglass gas limit --chain {self._chain_id} --relayer`."
         if others := [relayer for relayer in former.listed if relayer not in aggregators]:
             self.plan.notes.append(
@@ -338,11 +352,13 @@ class _GasPlanner:
 
     async def plan_cover(self, contract: Covered) -> int:
         """Plan the contract's cover, and return the seconds between its paid calls."""
-        address, budget = contract.address(), self.budget
+        address = contract.address()
+        budget = self.budget
         target = (
             GasTarget() if address is None else await self.deposits.target(self.site.target.address, address)
         )
-        max_gas, interval_s = budget.max_gas or target.max_gas or DEFAULT_MAX_GAS, target.interval_s
+        max_gas = budget.max_gas or target.max_gas or DEFAULT_MAX_GAS
+        interval_s = target.interval_s
         earlier_gas = EARLIER_MAX_GAS + contract.call_gas
         if budget.max_gas is None and max_gas in (EARLIER_MAX_GAS, earlier_gas):
             max_gas = DEFAULT_MAX_GAS
@@ -373,7 +389,8 @@ class _GasPlanner:
         self, covered: Sequence[Covered], targets: set[Address], own: set[Address]
     ) -> GasBudget:
         """Plan the feeds' and all forwarders' reserves. Return the project's amounts, without others' reserves."""
-        owner, deposits = self.site.target.address, self.deposits
+        owner = self.site.target.address
+        deposits = self.deposits
         unreserved = self.account.balance + self._unpaid_wei(self.account)
         unreserved -= (await deposits.reserve(owner, ZERO_ADDRESS)).all_reserves
         own_wei, added_wei = await self._plan_feed_reserves(covered, unreserved)
@@ -381,14 +398,17 @@ class _GasPlanner:
         # A feed that the plan deploys has no address yet, and counts as another service.
         addresses = {contract.address() or ZERO_ADDRESS for contract in covered}
         former = {used for used in targets - addresses if await is_replaced(self.site, used, used in own)}
-        serving, kept = sorted((addresses | targets) - former), set[Address]()
+        serving = sorted((addresses | targets) - former)
+        kept = set[Address]()
         chosen = await choose_action_reserves(deposits, owner, serving, unreserved, self._limits[0])
         forwarders = [address for contract in covered if contract.actions and (address := contract.address())]
         for old in sorted(former & own):
             await self.note_replaced("forwarder", [old])
-            reserve, new = await deposits.reserve(owner, old), {*forwarders} - targets
+            reserve = await deposits.reserve(owner, old)
+            new = {*forwarders} - targets
             if len(new) == 1 and await deposits.is_chosen(owner, old, reserve):
-                chosen, kept = chosen | dict.fromkeys(new, reserve) | {old: replace(reserve, size=0)}, new
+                chosen = chosen | dict.fromkeys(new, reserve) | {old: replace(reserve, size=0)}
+                kept = new
         for forwarder, reserve in chosen.items():
             purpose = f"the actions of the forwarder {forwarder}, on top of the shared daily limit"
             current = await deposits.reserve(owner, forwarder)
@@ -400,7 +420,9 @@ class _GasPlanner:
 
     async def _plan_feed_reserves(self, covered: Sequence[Covered], unreserved: int) -> tuple[int, int]:
         """Plan a reserve for each guarded feed that aggregators update. Return their total size, and its growth."""
-        owner, own_wei, added_wei = self.site.target.address, 0, 0
+        owner = self.site.target.address
+        own_wei = 0
+        added_wei = 0
         feeds = [
             (feed, feed.rule.keys, await self.deposits.reserve(owner, feed.address() or ZERO_ADDRESS))
             for feed in covered
@@ -415,7 +437,8 @@ class _GasPlanner:
                 reserve = choose_reserve(current, grown, keys, unreserved, new_count)
             else:
                 reserve = choose_reserve(current, self.budget.reserve, keys, unreserved - added_wei)
-            own_wei, added_wei = own_wei + reserve.size, added_wei + reserve.size - current.size
+            own_wei = own_wei + reserve.size
+            added_wei = added_wei + reserve.size - current.size
             if reserve != current:
                 purpose = f"halts and large moves among {feed.label}, at any gas price and on top of the daily limit"
                 self._plan_reserve(feed.address, reserve, purpose, bool(grown) and keys == current.keys)
@@ -443,7 +466,8 @@ class _GasPlanner:
 
     async def plan_move(self, workflows: Sequence[str], per_day: int) -> None:
         """Move the deposit to this release's contract as the chain's last step, or name what earlier ones hold."""
-        payer, chain_id = self.site.target, self._chain_id
+        payer = self.site.target
+        chain_id = self._chain_id
         command = f"`hourglass gas move --chain {chain_id}`"
 
         async def connect_source() -> EvmChain:
@@ -472,7 +496,8 @@ class _GasPlanner:
 
     async def note_low_limits(self, updates_per_day: int) -> None:
         """Warn if the limits would stop the payments at the current gas price, even if no price moves."""
-        (per_day_wei, cap_wei), price_wei = self._limits, (await self.site.target.chain.fees()).price_wei
+        (per_day_wei, cap_wei) = self._limits
+        price_wei = (await self.site.target.chain.fees()).price_wei
         label = f"The gas deposit on chain {self._chain_id}"
         if price_wei > cap_wei:
             self.plan.warn(
@@ -488,7 +513,8 @@ class _GasPlanner:
 
     async def note_actions(self, costs: ActionCosts, deposit: int) -> None:
         """Forecast the actions at a destination chain's gas price, which the balance's forecast does not know."""
-        fees, chain_id = await self.site.target.chain.fees(), self._chain_id
+        fees = await self.site.target.chain.fees()
+        chain_id = self._chain_id
         review = ActionReview(costs, chain_id, fees.price_wei, deposit, self._limits[0])
         self.plan.notes += review.lines()
         if problem := review.explain_low_limit():

@@ -45,7 +45,8 @@ async def read_needs(
     feeds: Sequence[DeclaredFeed],
 ) -> Needs:
     """Return the needs of a project's workflows. Raises ConfigError or ChainError."""
-    chain, vault = payer.chain, await FeeVault.find(payer.chain)
+    chain = payer.chain
+    vault = await FeeVault.find(payer.chain)
     schedules = sum(len(WorkflowStartRules.from_workflow(workflow).distinct()) for workflow in workflows)
     renewals = open_renewals(chain, payer.network.chain)
     account = None if renewals is None else await renewals.account_of(payer.address)

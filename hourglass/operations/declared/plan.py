@@ -142,7 +142,8 @@ class Plan:
 
     def lines(self) -> list[str]:
         """Return the steps by chain, with each chain's total."""
-        lines, deposits = [], self.deposits()
+        lines = []
+        deposits = self.deposits()
         for chain_id in dict.fromkeys(step.chain_id for step in self.steps):
             total = ETHER.format_amount(deposits.get(chain_id, 0))
             lines.append(f"Plan for chain {chain_id}, with deposits of {total} in all, plus gas:")

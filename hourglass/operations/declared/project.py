@@ -190,7 +190,8 @@ class Declarations:
     @asynccontextmanager
     async def _open_plan(self) -> AsyncIterator[tuple[Plan, list[DeclaredFeed], dict[int, DeploymentSite]]]:
         """Yield the plan with the connections that its steps use."""
-        payer, plan = self.payer, Plan(daily_limits=self._daily_limits)
+        payer = self.payer
+        plan = Plan(daily_limits=self._daily_limits)
         project, _ = await load_project_on(self.folder, payer.chain)
         self._check_names(project)
         feeds = [
@@ -236,7 +237,8 @@ class Declarations:
 
     def _destinations(self, project: ProjectConfig, feeds: Sequence[DeclaredFeed]) -> list[int]:
         """Return the network's destination chains that have a declared feed, or a consumer and a gas budget."""
-        funding, used = project.funding, {feed.chain_id for feed in feeds}
+        funding = project.funding
+        used = {feed.chain_id for feed in feeds}
         for definition in self.definitions:
             slots = consumer_slots(definition, self.payer.chain.chain_id)
             used.update(chain_id for _, chain_id in slots if destination_budget(funding, chain_id))
@@ -270,7 +272,9 @@ class Declarations:
 
     async def _version_of(self, definition: WorkflowDefinition) -> RegisteredWorkflow:
         """Return the version that a definition has, or that its registration will create."""
-        chain, creator, digest = self.payer.chain, self.payer.address, definition_hash(definition)
+        chain = self.payer.chain
+        creator = self.payer.address
+        digest = definition_hash(definition)
         latest = await chain.latest_workflow(creator, definition.name)
         if latest is not None and release_of(latest.definition) != release_of(definition):
             self._changed.add(definition.name)
@@ -332,14 +336,16 @@ class Declarations:
         plan, project, feeds, versions, _ = draft
         if not self._has_sections:
             return
-        payer, funding = self.payer, self._with_own_deposits(project.funding)
+        payer = self.payer
+        funding = self._with_own_deposits(project.funding)
         needs = Needs()
         if funding.deposit is not None:
             needs = await read_needs(payer, self.workflows, self.definitions, feeds)
         if needs.has_budgets and not needs.can_sponsor_schedules:
             plan.warn(EARLIER_SCHEDULES_NOTE)
         split = split_funding(funding, needs, payer.chain.chain_id)
-        deliveries, review = find_deliveries(payer, self.definitions, feeds), None
+        deliveries = find_deliveries(payer, self.definitions, feeds)
+        review = None
         if (vault := await AtCostVault.current(payer.chain)) is not None and split.balance is not None:
             services = [
                 Service.of(workflow, version.definition)
@@ -378,10 +384,12 @@ class Declarations:
         """Plan each chain's gas deposit, and return the amounts that the project will have on the source chain."""
         plan, project, feeds, _, sites = draft
         # An unreachable chain has a warning of its own.
-        funding, funded = project.funding, set(self._destinations(project, feeds)).difference(sites)
+        funding = project.funding
+        funded = set(self._destinations(project, feeds)).difference(sites)
         amounts = {}
         for chain_id, site in sites.items():
-            is_source, stated = site.destination_id is None, funding.gas_on(chain_id)
+            is_source = site.destination_id is None
+            stated = funding.gas_on(chain_id)
             budget = split.gas if is_source else destination_budget(funding, chain_id)
             covered = await find_covered(site, self.definitions, feeds)
             if budget is None:

@@ -94,7 +94,9 @@ class StarterListings:
 
         A policy that cannot be read may be such a policy.
         """
-        account, name, address = self.account, old.overview.workflow, old.overview.schedule
+        account = self.account
+        name = old.overview.workflow
+        address = old.overview.schedule
         rules = [
             rule
             for rule in self.changes.rules
@@ -168,7 +170,8 @@ class ReplacementPlanner:
 
     async def add_first_steps(self) -> None:
         """Choose the schedules to end, their holds and what they pass on. Raises ConfigError or ChainError."""
-        plan, changes = self.plan, self.changes
+        plan = self.plan
+        changes = self.changes
         self._ending = [old for old in changes.ending if not await self._listings.is_needed_by_policy(old)]
         plan.ending.update(old.overview.schedule for old in self._ending)
         plan.ending.update(overview.schedule for overview in changes.orphaned)
@@ -290,9 +293,11 @@ class ReplacementPlanner:
     def _note_differences(self, rule: TriggerRule, existing: ScheduleOverview) -> None:
         """Note a schedule that its owner has stopped, which stays so, or that has too many runs."""
         if not existing.is_active and not rule.is_new:
-            state, command = "has ended", "create"
+            state = "has ended"
+            command = "create"
             if existing.is_paused:
-                state, command = "is paused", f"resume {existing.schedule}"
+                state = "is paused"
+                command = f"resume {existing.schedule}"
             self.plan.warn(
                 f"Schedule {existing.schedule} of {rule.workflow} {state}, and is not replaced, so its trigger "
                 f"starts nothing. To continue, use `hourglass schedule {command}`."
@@ -306,7 +311,8 @@ class ReplacementPlanner:
 
     async def _plan_transition(self, old: OldSchedule, rule: TriggerRule) -> None:
         """Plan the starts that would otherwise fall between a schedule and its successor."""
-        account, overview = self.account, old.overview
+        account = self.account
+        overview = old.overview
 
         async def start_events() -> None:
             successor = await account.schedules.get_overview(await find_successor(self.account, rule))
@@ -336,7 +342,8 @@ class ReplacementPlanner:
 
     async def _loses_stream(self, old: OldSchedule, rule: TriggerRule) -> bool:
         """Return True if the old schedule's stream is cancelled, and no other would run until the next occurrence."""
-        account, timing = self.account, rule.timing
+        account = self.account
+        timing = rule.timing
         if old.timing is None or timing is None or timing.first_at or self._stays_paused(rule):
             return False
         if (old.overview.workflow, old.timing.payload) == (rule.workflow, timing.payload):
@@ -353,7 +360,8 @@ class ReplacementPlanner:
 
     async def _plan_stream_end(self, old: OldSchedule) -> None:
         """Plan the cancellation of the streams whose payload no other schedule has."""
-        account, name = self.account, old.overview.workflow
+        account = self.account
+        name = old.overview.workflow
         others = [rule.timing for rule in self.changes.rules if rule.workflow == name]
         others += [kept.timing for kept in self.changes.kept if kept.overview.workflow == name]
         if old.timing is None or any(other and other.payload == old.timing.payload for other in others):
@@ -411,7 +419,10 @@ async def _set_gas_price(account: ScheduleAccount, schedule: Address, wei: int) 
 
 async def start_pending_events(account: ScheduleAccount, old: EventSchedule, new: EventSchedule) -> None:
     """Start the old schedule's events that match the new one, and precede its block. Raises ChainError."""
-    started, left, excluded, cause = 0, 0, 0, f"Only {MAX_STARTS} are started."
+    started = 0
+    left = 0
+    excluded = 0
+    cause = f"Only {MAX_STARTS} are started."
     # The old schedule starts the new code, which must get only what its own trigger lets through.
     narrowed = replace(new, address=old.address, since=old.since)
     matching = {_identity(event) async for event in _scan(account, narrowed, new.since)}
@@ -506,7 +517,8 @@ async def plan_successor(
     plan: Plan, account: ScheduleAccount, old: OldSchedule, rule: TriggerRule, version: RegisteredWorkflow
 ) -> None:
     """Add the step that creates, finishes or repairs a successor. Raises ConfigError or ChainError."""
-    address, creator = old.overview.schedule, await inherit_funding(account, old, rule)
+    address = old.overview.schedule
+    creator = await inherit_funding(account, old, rule)
     vault = await find_sponsoring_vault(account.chain, account.address, address)
     wei = creator.deposit_wei
     creation = await NewSchedule.prepare(plan, creator, version, rule.starts)
@@ -526,7 +538,8 @@ async def plan_successor(
     if rule.existing is not None:
         plan.repairs.append(create)
         return
-    limits, runs = creation.limits, creation.describe_runs()
+    limits = creation.limits
+    runs = creation.describe_runs()
     funds = "which the balance pays for" if vault is not None else f"with {ETHER.format_amount(wei)}"
     text = (
         f"Create a schedule of {rule.workflow} {funds}, like {address}. It may pay "

@@ -66,7 +66,9 @@ def _plan_limits(
 
 async def plan_renewals(funds: PlannedPayer, versions: Sequence[RegisteredWorkflow]) -> None:
     """Add the steps that the renewal account lacks. Raises ConfigError or ChainError."""
-    plan, payer, budget = funds.plan, funds.owner, funds.budget
+    plan = funds.plan
+    payer = funds.owner
+    budget = funds.budget
     streams = [version for version in versions if version.definition.has_only_streams]
     if not streams:
         plan.warn("`funding.renewals` is not applied, because no workflow has only streams.")
@@ -121,7 +123,9 @@ class SchedulePlanner:
 
     async def add_steps(self, starts: WorkflowStartRules) -> None:
         """Add the steps for what is missing. Raises ConfigError or ChainError."""
-        account, budget, funds = self.account, self.funds.budget, self.funds
+        account = self.account
+        budget = self.funds.budget
+        funds = self.funds
         creator = ScheduleCreator(
             account,
             account.address,
@@ -132,7 +136,8 @@ class SchedulePlanner:
             is_declared=True,
             is_sponsored_later=funds.is_sponsor,
         )
-        owned, payloads = await creator.reusable_schedules(), set[bytes]()
+        owned = await creator.reusable_schedules()
+        payloads = set[bytes]()
         undeclared = owned = tuple(own for own in owned if own.schedule not in self.plan.ending)
         for label, rule in single_rules(starts):
             matching = [overview for overview in owned if not await creator.count_missing(rule, [overview])]
@@ -153,8 +158,11 @@ class SchedulePlanner:
         existing: ScheduleOverview | None,
         timed: Schedule | None,
     ) -> None:
-        plan, chain_id, name = self.plan, self.account.chain.chain_id, creator.workflow
-        address, funds = None if existing is None else existing.schedule, self.funds
+        plan = self.plan
+        chain_id = self.account.chain.chain_id
+        name = creator.workflow
+        address = None if existing is None else existing.schedule
+        funds = self.funds
 
         creation = await NewSchedule.prepare(plan, creator, self.version, rule)
         creation = replace(creation, limits=with_budget(creation.limits, self.funds.budget))
@@ -203,7 +211,9 @@ class SchedulePlanner:
 
         With `keeps_limit`, its daily limit was inherited, and no default replaces it.
         """
-        plan, account, address = self.plan, self.account, overview.schedule
+        plan = self.plan
+        account = self.account
+        address = overview.schedule
         plan.schedules.append(
             CreatedSchedule(await account.schedules.refine_forecast(overview), is_new=False)
         )
@@ -226,7 +236,8 @@ class SchedulePlanner:
 
         The schedule's own events record the start, so a stream that has ended or was cancelled is not started again.
         """
-        account, definition = self.account, self.version.definition
+        account = self.account
+        definition = self.version.definition
         if not definition.has_only_streams or timed.first_at:
             return False
         if existing is not None and (
@@ -305,7 +316,8 @@ async def plan_requested_schedules(
             or not await require_renewals(account.chain, account.network).account_of(account.address)
         ):
             parts.append(f"Pay {ETHER.format_amount(renewal_wei)} into the renewal account.")
-            wei, unpaid_wei = wei + renewal_wei, 0
+            wei = wei + renewal_wei
+            unpaid_wei = 0
         apply = partial(create, creator, own, creations, renewal_wei)
         if parts:
             plan.steps.append(Step(account.chain.chain_id, " ".join(parts), apply, wei, is_routine=True))
@@ -316,7 +328,8 @@ async def plan_requested_schedules(
 def _describe_requested(creation: NewSchedule, rule: TriggerRule) -> str:
     if creation.unfinished is not None:
         return creation.describe_finish()
-    limits, kept = creation.limits, ""
+    limits = creation.limits
+    kept = ""
     if replace(limits, runs=creation.defaults.runs) != creation.defaults:
         kept = f" It may pay {describe_limits(limits.per_day_wei, limits.max_gas_price_wei)}."
     return (

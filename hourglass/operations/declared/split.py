@@ -116,7 +116,8 @@ def split_funding(funding: FundingConfig, needs: Needs, chain_id: int) -> Split:
         return _refine(given, part(share, count) + extra, per_day)
 
     balance = allot(Budget(), deposits.balance, budgets.balance) if deposits.balance else None
-    schedules, renewals = funding.schedules, funding.renewals
+    schedules = funding.schedules
+    renewals = funding.renewals
     if deposits.schedules:
         schedules = allot(schedules or Budget(), deposits.schedules, budgets.schedules, needs.schedules)
     elif for_schedules and needs.schedules:
@@ -134,7 +135,8 @@ def split_funding(funding: FundingConfig, needs: Needs, chain_id: int) -> Split:
 
 def destination_budget(funding: FundingConfig, chain_id: int) -> GasBudget | None:
     """Return the gas deposit on a destination chain, or None if the project declares none."""
-    gas, amounts = funding.gas_on(chain_id), funding.chains.get(chain_id)
+    gas = funding.gas_on(chain_id)
+    amounts = funding.chains.get(chain_id)
     if amounts is None:
         return gas if has_own_deposit(gas) else None
     if has_own_deposit(funding.gas_by_chain.get(chain_id)):

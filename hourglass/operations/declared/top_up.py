@@ -76,7 +76,9 @@ async def top_up_destination(
     site: DeploymentSite, folder: Path | None, wei: int, per_day: int | None
 ) -> list[TopUp]:
     """Top up the gas deposit on a destination chain. Raises ConfigError if it pays for nothing, and ChainError."""
-    payer, chain_id, names = site.target, site.target.chain.chain_id, None
+    payer = site.target
+    chain_id = site.target.chain.chain_id
+    names = None
     if per_day and folder and destination_budget(load_project(folder).funding, chain_id):
         names = await _find_published(site.source, load_workflows(folder))
     if (part := await _find_gas_deposit(site, names or ())) is None:
@@ -97,7 +99,8 @@ async def top_up_project(payer: Payer, folder: Path, wei: int, per_day: int | No
     if not (accounts := await _find_accounts(payer, folder)):
         return []
     parts = share_top_up(wei, [share for _, share, _ in accounts], [held.balance for held, *_ in accounts])
-    budget_shares, done = sum(share for *_, share in accounts), []
+    budget_shares = sum(share for *_, share in accounts)
+    done = []
     for (account, _, share), part in zip(accounts, parts, strict=True):
         limit = None if per_day is None or not share else per_day * share // budget_shares
         if isinstance(account, Part) and isinstance(account.contract, AtCostVault) and per_day and limit:
@@ -121,7 +124,9 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     """Return the existing accounts, each with its shares of the deposit and of the daily budget."""
     if (project := load_project(folder)).funding.deposit is None:
         return []
-    chain, owner, workflows = payer.chain, payer.address, load_workflows(folder)
+    chain = payer.chain
+    owner = payer.address
+    workflows = load_workflows(folder)
     definitions = [workflow.compile() for workflow in workflows]
     feeds = [
         feed
@@ -143,7 +148,8 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     )
     deposit, budget = find_shares(project.funding, needs, chain.chain_id)
     accounts: list[tuple[_Account, int, int]] = []
-    site, names = DeploymentSite(payer, payer), await _find_published(payer, workflows)
+    site = DeploymentSite(payer, payer)
+    names = await _find_published(payer, workflows)
     # The schedules divide one share.
     scale = max(1, len(own))
     if deposit.balance:

@@ -116,7 +116,9 @@ async def read_trigger_changes(
         if overview.workflow in starts or overview.workflow in removed
     ]
     was_interrupted = any(is_held(overview.limits) for overview in owned)
-    rules, matched, surplus = list[TriggerRule](), set[Address](), list[OldSchedule]()
+    rules = list[TriggerRule]()
+    matched = set[Address]()
+    surplus = list[OldSchedule]()
     for name, declared in starts.items():
         for label, single in single_rules(declared):
             same = by_preference(await find_same(account, name, single, owned))
@@ -243,7 +245,8 @@ def _describe_timing(timing: Schedule) -> str:
 
 
 async def _read_old(account: ScheduleAccount, overview: ScheduleOverview) -> OldSchedule:
-    overview, timing = await account.schedules.add_trigger_names(overview), None
+    overview = await account.schedules.add_trigger_names(overview)
+    timing = None
     if overview.awaits is None:
         timing = await account.schedules.timing(overview.schedule)
         when = exact_duration(timing.interval_s) if timing.interval_s else timing.when

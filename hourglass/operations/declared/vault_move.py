@@ -23,7 +23,8 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 async def note_replaced_vaults(plan: Plan, payer: Payer) -> None:
     """Warn of the payer's ether in each vault that the state machine no longer uses. Raises ChainError."""
-    chain, current = payer.chain, await FeeVault.find(payer.chain)
+    chain = payer.chain
+    current = await FeeVault.find(payer.chain)
     for address in dict.fromkeys(await read_numbered_vaults(chain)):
         if (current is not None and address == current.address) or not await chain.has_code(address):
             continue
@@ -67,12 +68,16 @@ class _VaultMove:
     workflows: Sequence[str]
 
     async def add_steps(self) -> None:
-        plan, payer, address = self.plan, self.payer, self.successor.address
-        old, new = await self._read_part(self.current), await self._read_part(self.successor)
+        plan = self.plan
+        payer = self.payer
+        address = self.successor.address
+        old = await self._read_part(self.current)
+        new = await self._read_part(self.successor)
         terms = plan.balance or BalanceTerms(0, old.own, old.limit)
         if not terms.limit:
             return  # The balance pays for nothing, and a move must not undo a stop.
-        wei, limit = self._count_unpaid(terms, old, new), max(new.limit, terms.limit, new.others + terms.own)
+        wei = self._count_unpaid(terms, old, new)
+        limit = max(new.limit, terms.limit, new.others + terms.own)
         spare_wei = await payer.chain.balance(payer.address) - plan.deposits().get(payer.chain.chain_id, 0)
         if wei > spare_wei:
             # A lack of ether for the move must not hold up a release.
@@ -124,8 +129,11 @@ class _VaultMove:
         Each has its daily limit, or None if it is sponsored. The account's other services are among them, so that one
         publication keeps them all running.
         """
-        owner, vault, chain = self.payer.address, self.current, self.payer.chain
-        first, last = await chain.start_block(), (await chain.head()).number
+        owner = self.payer.address
+        vault = self.current
+        chain = self.payer.chain
+        first = await chain.start_block()
+        last = (await chain.head()).number
         events = [
             event for name in vault.SPENDER_EVENTS async for event in vault.events(name, first, last, owner)
         ]

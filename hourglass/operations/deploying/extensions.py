@@ -90,9 +90,11 @@ async def deploy_load_pricer(
     `charges`, the payer makes the vault use the pricer, as its fee manager. Raises ConfigError or ChainError.
     """
     vault = await resolve_vault(await FeeVault.find_or_raise(payer.chain))
-    schedule, contract = await vault.fee_schedule(), load_contract("LoadPricer")
+    schedule = await vault.fee_schedule()
+    contract = load_contract("LoadPricer")
     currency = await read_currency(payer.chain, schedule.token)
-    lowest, highest = currency.parse_amount(floor, "--floor"), currency.parse_amount(ceiling, "--ceiling")
+    lowest = currency.parse_amount(floor, "--floor")
+    highest = currency.parse_amount(ceiling, "--ceiling")
     if highest < lowest or highest == 0:
         raise invalid_config_error("--ceiling must be above 0 and at least --floor.")
     if isinstance(vault, AtCostVault):

@@ -117,7 +117,8 @@ async def require_policy_of(
     payer: Payer, address: Address, workflow: RegisteredWorkflow, connects: bool
 ) -> TrustPolicy:
     """Return the policy at an address, after checking that it is for this workflow. Raises ConfigError."""
-    policy, name = await require_policy_at(payer.chain, address), workflow.definition.name
+    policy = await require_policy_at(payer.chain, address)
+    name = workflow.definition.name
     if await policy.read_one("workflowNameHash") != keccak(name.encode()):
         raise invalid_config_error(f"Policy {policy} belongs to another workflow than {name!r}.")
     if connects and payer.address != workflow.creator:
@@ -140,7 +141,8 @@ async def connect_consumer(
         before = await deliveries.get_consumer(workflow.workflow_id, phase)
         call = build_set_consumer_call(deliveries.address, workflow.workflow_id, phase, consumer)
     else:
-        reports, chain_id = await open_reports(payer.chain, payer.network.chain), ChainId(consumer.chain_id)
+        reports = await open_reports(payer.chain, payer.network.chain)
+        chain_id = ChainId(consumer.chain_id)
         assert reports is not None, "settings with destination chains always configure the Reports contract"
         before = await reports.get_consumer(workflow.workflow_id, phase, chain_id)
         wanted = await with_default_confirmations(consumer, payer.chain)
@@ -271,10 +273,12 @@ class ConsumerDeployer:
         holds the remaining ones. Raises ConfigError or ChainError.
         """
         if self.remote_creator is not None:
-            contract, arguments = f"Remote{contract}", (*arguments, str(self.remote_creator))
+            contract = f"Remote{contract}"
+            arguments = (*arguments, str(self.remote_creator))
         trusted: tuple[object, ...] = str(self.deliveries.address), str(self.creator), self.name
         if self.subscription is not None:
-            contract, trusted = f"Guarded{contract}", (self.subscription.as_tuple(self.deliveries.address),)
+            contract = f"Guarded{contract}"
+            trusted = (self.subscription.as_tuple(self.deliveries.address),)
         code = load_contract(contract).encode_creation_code(*trusted, *arguments)
         if (subscription := self.subscription) and self.keeps_earlier and contract in GUARDED_FEEDS:
             code = await choose_build(self.site, subscription.workflow, contract, code)
@@ -298,7 +302,8 @@ class ConsumerDeployer:
         workflow = await self.payer.chain.latest_workflow(self.creator, self.name)
         if workflow is None:
             return ()
-        others, kind = [], ConsumerKind(contract.removeprefix("Guarded"))
+        others = []
+        kind = ConsumerKind(contract.removeprefix("Guarded"))
         for index in map(PhaseIndex, range(len(workflow.definition.phases))):
             consumer = await self.deliveries.get_consumer(workflow.workflow_id, index)
             if consumer is None or consumer.account == deployed:

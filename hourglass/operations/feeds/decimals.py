@@ -39,7 +39,9 @@ async def check_meaning(
     site: DeploymentSite, policy: TrustPolicy, version: RegisteredWorkflow, index: int
 ) -> None:
     """Raise ConfigError if a new feed would reject the version's values, and warn if it could misread any."""
-    source, creator, definition = site.source.chain, version.creator, version.definition
+    source = site.source.chain
+    creator = version.creator
+    definition = version.definition
     cause = "" if await policy.records_meanings() else "is from an earlier release"
     if not cause and (text := await objection_to_meanings(source, [creator], policy, definition, [index])):
         raise invalid_config_error(f"The feed would reject version {version.version}: {text}.")

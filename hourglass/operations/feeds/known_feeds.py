@@ -78,7 +78,9 @@ async def check_known_feeds(
     if not (connected or listed or planned or reaches_former):
         return []
     earlier, former = await _find_former(payer, definition, earlier)
-    feeds, warnings, kept = list(planned), [], connected | listed
+    feeds = list(planned)
+    warnings = []
+    kept = connected | listed
     for chain_id in chain_ids:
         # An abandoned chain matters only to a new feed, whose decimals must match those of its predecessors.
         is_needed = planned or reaches_former or connected - former or any(at == chain_id for at, _ in kept)
@@ -87,14 +89,16 @@ async def check_known_feeds(
         literals = read_literal_decimals(folder, chain_id, is_source=chain_id == source_id) if folder else {}
         try:
             async with open_site(payer, chain_id) as site:
-                chain, contract = site.target.chain, load_contract("GuardedStreamFeed")
+                chain = site.target.chain
+                contract = load_contract("GuardedStreamFeed")
                 used = {account for at, account in kept if at == chain_id}
                 used |= {await chain.view_or_none(contract, account, "policy") for account in used}
                 for address in addresses:
                     literal = (declared or {}).get((chain_id, address), literals.get(address))
                     if feed := await _read_feed(chain, address, payer.address, definition):
                         place = chain_id, address
-                        feed.is_connected, feed.is_listed = place in connected, place in listed
+                        feed.is_connected = place in connected
+                        feed.is_listed = place in listed
                         feed.is_exposed = feed.policy in used
                         await _check_name(
                             payer, chain, feed, definition, earlier if place in former else definition
@@ -192,7 +196,8 @@ async def _check_unguarded(
         return
     pinned = await read("phaseIndex")
     for index in (index for index in stated if stated[index] != decimals):
-        phase, consumer = definition.phases[index], slots.get((PhaseIndex(index), chain.chain_id))
+        phase = definition.phases[index]
+        consumer = slots.get((PhaseIndex(index), chain.chain_id))
         if pinned is None:
             is_read = consumer is not None and consumer.account == address
             remedy = "deploy another feed, and put it in `deliver_to`"
@@ -217,7 +222,8 @@ async def _check_name(
     definition: WorkflowDefinition,
     earlier: WorkflowDefinition,
 ) -> None:
-    index, phase = feed.index, definition.phases[feed.index]
+    index = feed.index
+    phase = definition.phases[feed.index]
     if feed.policy is None or not (feed.is_connected or (feed.is_listed and has_meaning(phase))):
         return
     policy = TrustPolicy(chain, feed.policy)

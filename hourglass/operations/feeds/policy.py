@@ -57,7 +57,8 @@ async def deploy_trust_policy(
     An identical policy that exists is returned instead. With `must_trust`, that is so only while it has no other
     definition.
     """
-    source, progress = site.source.chain, site.source.progress
+    source = site.source.chain
+    progress = site.source.progress
     first = (
         workflow if terms.release is None else await _version_with_release(source, workflow, terms.release)
     )
@@ -82,7 +83,8 @@ async def deploy_trust_policy(
     if must_trust:
         salt = await _salt_for_trust(site.target.chain, code, first.definition_hash)
     else:
-        code, salt = await choose_build(site, first, "TrustPolicy", code), SALT
+        code = await choose_build(site, first, "TrustPolicy", code)
+        salt = SALT
     return await site.deploy("TrustPolicy", code, salt), first
 
 
@@ -150,7 +152,8 @@ async def _version_with_release(
 
     Anybody with the creator's key can register other phases under the same digest, so a conflict is not guessed at.
     """
-    name, by_hash = latest.definition.name, dict[bytes, RegisteredWorkflow]()
+    name = latest.definition.name
+    by_hash = dict[bytes, RegisteredWorkflow]()
     async for version in versions_back_from(chain, latest, MAX_SEARCHED_VERSIONS):
         if release_of(version.definition) == digest:
             by_hash.setdefault(version.definition_hash, version)

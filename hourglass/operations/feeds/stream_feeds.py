@@ -122,8 +122,10 @@ async def _deploy_feed(
     *own: object,
 ) -> StreamFeed:
     """Deploy the contract `name`. `own` has the constructor arguments that follow the decimals."""
-    source_chain, payer = site.source.chain, site.target
-    stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
+    source_chain = site.source.chain
+    payer = site.target
+    stream_phase = registered.definition.phases[index]
+    operator_set = registered.operator_set(index)
     if not stream_phase.consensus_threshold:
         raise invalid_config_error(
             f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
@@ -147,7 +149,8 @@ async def _deploy_feed(
     )
 
     def encode(chosen: TableLimits) -> bytes:
-        stream, quorum = (*source, chosen.overlap_s), (chosen.min_stake, chosen.max_age_s)
+        stream = (*source, chosen.overlap_s)
+        quorum = (chosen.min_stake, chosen.max_age_s)
         if options.policy is None:
             arguments = stream, registered.version, options.bounds[0], *own, quorum
             return load_contract("StreamFeedWithLimits").encode_creation_code(*arguments)
@@ -170,7 +173,8 @@ async def _deploy_feed(
         and await _keeps_earlier_feed(site, registered, index, compute_create2_address(build), new)
     ]
     if kept:
-        limits, code = earlier, kept[-1]
+        limits = earlier
+        code = kept[-1]
     elif warning := low_stake_warning(options.min_stake, state.total_weights[0], stream_phase.required_stake):
         payer.progress.warn(warning)
     if warning := expiry_warning(
@@ -193,7 +197,8 @@ async def _keeps_earlier_feed(
     site: DeploymentSite, registered: RegisteredWorkflow, index: PhaseIndex, old: Address, new: Address
 ) -> bool:
     """Return True if, of the two variants, the creator last connected the earlier one. Anyone can deploy either."""
-    chain, progress = site.target.chain, site.target.progress
+    chain = site.target.chain
+    progress = site.target.progress
     if not await chain.has_code(old):
         return False
     async for connected in consumers_newest_first(site.source, registered, chain.chain_id):

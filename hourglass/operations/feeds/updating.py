@@ -86,7 +86,8 @@ class FeedUpdater:
 
     async def _read_first(self) -> FeedPrices:
         try:
-            state, self._is_forwarder = await read_forwarder(self.payer.chain, self.feed), True
+            state = await read_forwarder(self.payer.chain, self.feed)
+            self._is_forwarder = True
         except ChainError as error:
             if error.reason is not Reason.CONTRACT_MISSING:
                 raise
@@ -121,7 +122,8 @@ class FeedUpdater:
         """
         if self._is_forwarder:
             return await self._forward_if_due(proof)
-        new, sent = prices_in(proof), list[StreamProof]()
+        new = prices_in(proof)
+        sent = list[StreamProof]()
         if proof.signed.time >= self._stored_until:
             self._stored, self._stored_until = {}, proof.signed.time + REREAD_INTERVAL_S
         if not self.rule.due_keys(new, self._stored):

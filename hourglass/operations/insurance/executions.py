@@ -26,7 +26,8 @@ async def start_insured_execution(
 
     Raises ConfigError(UNKNOWN_NAME) if no offer matches, and ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`.
     """
-    chain, fee_wei = payer.chain, 0
+    chain = payer.chain
+    fee_wei = 0
     cover = await EvmCover.find(chain)
     offer = await cover.find_cheapest_offer(workflow.workflow_id, amount_wei, payload)
     account = await cover.buyer_account_address(payer.address)

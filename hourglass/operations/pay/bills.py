@@ -58,7 +58,8 @@ class ExecutionBill:
         cls, vault: AtCostVault, execution: ExecutionId, with_earlier_fields: bool
     ) -> "ExecutionBill":
         """Read an execution's bill. Raises ConfigError if the execution paid nothing to this vault."""
-        escrow, view = await vault.escrow(execution), await vault.chain.execution(execution)
+        escrow = await vault.escrow(execution)
+        view = await vault.chain.execution(execution)
         if escrow is None or view is None:
             raise unknown_name_error(
                 f"Execution 0x{execution.hex()} paid nothing to the fee vault {vault.address}."
@@ -78,7 +79,8 @@ class ExecutionBill:
 
     async def summary(self) -> dict[str, object]:
         """Return the bill's totals, as display fields."""
-        amount, events = ETHER.format_amount, await self._read_events()
+        amount = ETHER.format_amount
+        events = await self._read_events()
 
         def total(event: str, field: str) -> int:
             return sum(int(fields[field]) for fields in events[event])
@@ -86,7 +88,8 @@ class ExecutionBill:
         fees = total("ResultPaid", "fees") + total("Recounted", "change") - total("Rebated", "amount")
         # Until the refund, the deposit holds what a recount took back from the rebate's part.
         fees = max(0, fees) if self.escrow.amount else fees + total("RebateReturned", "amount")
-        gas, margin = total("ResultPaid", "gas") + total("GasPaid", "amount"), total("ResultPaid", "margin")
+        gas = total("ResultPaid", "gas") + total("GasPaid", "amount")
+        margin = total("ResultPaid", "margin")
         fields: dict[str, object] = {
             "state": "running" if self.is_running else "settling" if self.refund_due_at else "refunded",
             "payer": str(self.escrow.payer),
@@ -133,7 +136,8 @@ class ExecutionBill:
         return terms.most_fees(self.definition)
 
     def _stream_fields(self) -> dict[str, object]:
-        amount, price = ETHER.format_amount, self.terms.tick_price
+        amount = ETHER.format_amount
+        price = self.terms.tick_price
         charged = [(stream.charged_ticks or 0, stream.interval_s) for stream in self.streams]
         is_open = self.is_running or self.refund_due_at is not None
         ticking = [stream for stream in self.streams if stream.is_uncounted and is_open]
@@ -149,7 +153,8 @@ class ExecutionBill:
 
     async def _read_events(self) -> dict[str, list[dict[str, Any]]]:
         chain = self.vault.chain
-        phase, last = await chain.phase(self.execution, PhaseIndex(0)), (await chain.head()).number
+        phase = await chain.phase(self.execution, PhaseIndex(0))
+        last = (await chain.head()).number
         # The first phase's block is the execution's, unless that phase waited or was retried.
         for first in (phase.started_block if phase else BlockNumber(0), await chain.start_block()):
             if first and [event async for event in self.vault.events("Locked", first, first, self.execution)]:

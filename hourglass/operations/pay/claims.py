@@ -66,7 +66,8 @@ async def _batch_claims(payer: Payer, claims: Sequence[CallContract]) -> tuple[l
 
     Raises ConfigError or ChainError.
     """
-    contract, deployment_gas = load_contract(CONTRACT), 0
+    contract = load_contract(CONTRACT)
+    deployment_gas = 0
     address = compute_create2_address(contract.bytecode)
     if len(claims) >= MIN_CLAIMS_TO_DEPLOY:
         _, deployment_gas = await payer.deploy(CONTRACT, contract.bytecode)

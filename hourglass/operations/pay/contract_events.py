@@ -21,8 +21,10 @@ async def search_events(
 
     `indexed` lists the accepted values of each indexed field, and None accepts any.
     """
-    chain, signature = emitter.chain, f"0x{emitter.contract.event_topic(name).hex()}"
-    first, last = await chain.start_block(), (await chain.head()).number
+    chain = emitter.chain
+    signature = f"0x{emitter.contract.event_topic(name).hex()}"
+    first = await chain.start_block()
+    last = (await chain.head()).number
 
     def decode(logs: list[Any]) -> tuple[dict[str, Any], ...]:
         return tuple(event[1] for log in logs if (event := decoding.decode_log(emitter.contract, log)))

@@ -46,7 +46,8 @@ async def find_pending_shares(
     vault: AtCostVault, operator: Address, first: BlockNumber
 ) -> list[PendingShare]:
     """Return the operator's shares of the unpaid pools that opened from block `first` on. Raises ChainError."""
-    last, shares = (await vault.chain.head()).number, []
+    last = (await vault.chain.head()).number
+    shares = []
     tables = [PoolTable(*event["table"]) async for event in vault.events("PoolOpened", first, last)]
     for table in dict.fromkeys(tables):
         earnings = await Pools(vault).earnings(table)
@@ -82,7 +83,8 @@ async def read_paid_wei(vault: AtCostVault, account: Address, first: BlockNumber
 
 async def read_withheld_wei(vault: AtCostVault, operator: Address, first: BlockNumber) -> int:
     """Return what payouts from block `first` on have withheld for the operator's absences, after corrections."""
-    last, withheld = (await vault.chain.head()).number, 0
+    last = (await vault.chain.head()).number
+    withheld = 0
     async for event in vault.events("AbsencesReported", first, last):
         report = AbsenceReport.decode(event["report"])
         for position, absence in enumerate(report.absences):
@@ -107,7 +109,8 @@ async def pay_if_overdue(payer: Payer, vault: AtCostVault, share: PendingShare, 
     if share.wei is None:
         return "not claimed: the endpoint cannot supply the operator table"
     if (await payer.chain.head()).timestamp < share.public_at:
-        due, public = format_timestamp(share.pool.due_at), format_timestamp(share.public_at)
+        due = format_timestamp(share.pool.due_at)
+        public = format_timestamp(share.public_at)
         return f"pending: aggregators pay it from {due}, and this command from {public}"
     if not share.is_next:
         return "pending: the table's earlier payout comes first. Run the command again"

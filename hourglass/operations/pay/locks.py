@@ -79,7 +79,8 @@ async def _find_earlier_candidates(vault: FeeVault, payers: Collection[Address])
         unsettled[event["executionId"]] = 0
     streams: set[ExecutionId] = set()
     if (meter := await StreamMeter.of_vault(vault)) is not None:
-        first, last = await vault.chain.start_block(), (await vault.chain.head()).number
+        first = await vault.chain.start_block()
+        last = (await vault.chain.head()).number
         # A closed bill with settled periods can still hold the ticks that operators missed.
         streams = {execution for execution, _ in await meter.unclaimed_streams(ZERO_ADDRESS, first, last)}
         streams |= await meter.open_bills(first, last, last)
@@ -89,16 +90,20 @@ async def _find_earlier_candidates(vault: FeeVault, payers: Collection[Address])
 async def read_lock(vault: FeeVault, execution: ExecutionId) -> VaultLock | None:
     """Return an execution's lock, or None if the vault holds nothing for its payer. Raises ChainError."""
     chain = vault.chain
-    escrow, view = await vault.escrow(execution), await chain.execution(execution)
+    escrow = await vault.escrow(execution)
+    view = await chain.execution(execution)
     if escrow is None or view is None or (version := await chain.workflow(view.workflow_id)) is None:
         return None
-    amount, due_at, hold_s = escrow.amount, None, 0
+    amount = escrow.amount
+    due_at = None
+    hold_s = 0
     if isinstance(vault, AtCostVault):
         due_at = await Recounts(vault).refund_due_at(execution)
         if any(phase.is_stream for phase in version.definition.phases):
             hold_s = (await vault.terms_of(execution)).window_s
     elif (bill := await StreamBill.find(vault, execution)) is not None:
-        deposit, hold_s = await bill.meter.deposit(execution, bill.bill), bill.bill.rate.window_s
+        deposit = await bill.meter.deposit(execution, bill.bill)
+        hold_s = bill.bill.rate.window_s
         unused = 0 if bill.bill.is_closed else deposit.amount - bill.bill.reserved
         amount += unused + sum([pay async for *_, pay in bill.find_missed_pay()])
         due_at = deposit.ended_at + hold_s if deposit.ended_at else None

@@ -25,7 +25,8 @@ async def list_latest_addresses(vault: AtCostVault) -> list[Address]:
     The key registrar is an argument of the vault's last module, and has no getter. Each address in that module's code
     therefore gives a candidate. All of them run this release's code.
     """
-    chain, machine = vault.chain, vault.chain.state_machine
+    chain = vault.chain
+    machine = vault.chain.state_machine
 
     def address_of(name: str, *arguments: Address) -> Address:
         return compute_create2_address(load_contract(name).encode_creation_code(machine, *arguments))
@@ -33,7 +34,8 @@ async def list_latest_addresses(vault: AtCostVault) -> list[Address]:
     if not (modules := await chain.view_or_none(vault.contract, vault.address, "modules")):
         return []
     pushed = dict.fromkeys(map(Address, PUSHED_ADDRESS.findall(await chain.code(modules[-1]))))
-    starts, recounts = address_of("VaultStarts"), address_of("VaultRecounts")
+    starts = address_of("VaultStarts")
+    recounts = address_of("VaultRecounts")
     registrars = (address for address in pushed if address != machine and any(address[:4]))
     return [address_of(CONTRACT, starts, recounts, address_of("VaultPayouts", keys)) for keys in registrars]
 

@@ -58,7 +58,8 @@ class PolicyProposal:
 
     async def check(self, creator: Payer) -> bool:
         """Return True if the definition must be proposed. Raises ConfigError if it would fail or break a feed."""
-        policy, account = self.site.policy, self.site.payer.address
+        policy = self.site.policy
+        account = self.site.payer.address
         state = await policy.state()
         if self.hash in (state.current, state.pending):
             return False
@@ -76,7 +77,8 @@ class PolicyProposal:
 
     async def describe_pending(self, creator: Payer) -> str:
         """Return what the policy's pending proposal means for this definition, or "" if there is none."""
-        policy, name = self.site.policy, self.definition.name
+        policy = self.site.policy
+        name = self.definition.name
         state = await policy.state()
         if state.pending is None:
             return ""
@@ -97,13 +99,15 @@ class PolicyProposal:
         policy = self.site.policy
         state = await policy.state()
         if state.current == self.hash:
-            self.admitted_at, self.ready_at = 0, -inf
+            self.admitted_at = 0
+            self.ready_at = -inf
         elif state.pending != self.hash:
             raise self._refusal(
                 "the proposal was vetoed" if state.is_blocked else "another proposal replaced it"
             )
         elif await policy.is_trusted_throughout(self.hash, state.admitted_at):
-            self.admitted_at, self.ready_at = 0, -inf
+            self.admitted_at = 0
+            self.ready_at = -inf
         else:
             left_s = state.admitted_at - (await policy.chain.head()).timestamp
             earlier = self.ready_at if self.admitted_at == state.admitted_at else inf
@@ -143,7 +147,8 @@ class Admission:
             await self._explain(proposal, await proposal.refresh())
 
     async def _require_registrable(self, definition: WorkflowDefinition) -> None:
-        chain, creator = self.creator.chain, self.creator.address
+        chain = self.creator.chain
+        creator = self.creator.address
         latest = await chain.latest_workflow(creator, definition.name)
         if latest is not None and latest.definition_hash == definition_hash(definition):
             return
@@ -170,7 +175,8 @@ class Admission:
                 await asyncio.sleep(min(POLL_S, last - loop_time()))
 
     async def _explain(self, proposal: PolicyProposal, state: PolicyState) -> None:
-        policy, name = proposal.site.policy, proposal.definition.name
+        policy = proposal.site.policy
+        name = proposal.definition.name
         if state.pending not in (None, proposal.hash):
             self.creator.progress.warn(_describe_rival(proposal.site, state))
         if proposal.ready_at - loop_time() <= QUIET_WAIT_S:

@@ -162,7 +162,8 @@ async def choose_upstream_trust(payer: Payer, rule: AwaitedResult, is_guarded: b
 
 def find_overlapping_schedules(event: ResultEvent, known: Iterable[ScheduleOverview]) -> Iterator[Address]:
     """Yield the schedules that start for some of the same results as `event`, but with other upstream checks."""
-    origin, trust = slice(LOGGED_TOPIC_COUNT, EXTENDED_TOPIC_COUNT), upstream_trust_of(event.topics)
+    origin = slice(LOGGED_TOPIC_COUNT, EXTENDED_TOPIC_COUNT)
+    trust = upstream_trust_of(event.topics)
     for overview in known:
         other = overview.awaits
         if other is None or (other.emitter, other.topics[origin]) != (event.emitter, event.topics[origin]):

@@ -62,9 +62,13 @@ async def find_policies(
     a guard, where no consumer on the source chain can have a policy either. The ID of each chain that is skipped is
     appended to `unread`.
     """
-    chain, network, progress, project = reader.chain, reader.network, reader.progress, reader.project
+    chain = reader.chain
+    network = reader.network
+    progress = reader.progress
+    project = reader.project
     unread = [] if unread is None else unread
-    source_id, policies = chain.chain_id, list[TrustPolicy]()
+    source_id = chain.chain_id
+    policies = list[TrustPolicy]()
     by_chain: dict[int, list[Address]] = {}
     for consumer in consumers:
         by_chain.setdefault(consumer.chain_id or source_id, []).append(consumer.account)

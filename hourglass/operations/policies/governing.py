@@ -41,13 +41,15 @@ async def propose_definition(
     """
     if await policy.read_one("workflowNameHash") != keccak(definition.name.encode()):
         raise invalid_config_error(f"Policy {policy} belongs to another workflow than {definition.name!r}.")
-    state, digest = await policy.state(), definition_hash(definition)
+    state = await policy.state()
+    digest = definition_hash(definition)
     if digest in (state.current, state.pending):
         payer.progress.note("The definition has already been proposed. Nothing was sent.")
     elif not state.rules.delay_s:
         raise invalid_config_error(f"Policy {policy} takes no proposal: {state.obstacle_for(payer.address)}.")
     else:
-        source, creators = await connect_source(), (creator, state.proposer)
+        source = await connect_source()
+        creators = (creator, state.proposer)
         sender = state.owner if state.obstacle_for(payer.address) else payer.address
         if objection := await objection_to_proposal(
             source, creators, policy, state, sender, definition, allows_interval_change=allows_interval_change

@@ -81,7 +81,8 @@ def describe_weakening(trusted: WorkflowDefinition, proposed: WorkflowDefinition
         earlier = before.get(phase.name)
         if not forgery_takes_threshold(phase) and (earlier is None or forgery_takes_threshold(earlier)):
             return f"phase {phase.name!r} has no tolerance, unlike the trusted definition"
-        old, new = None if earlier is None else tolerance_of(earlier), tolerance_of(phase)
+        old = None if earlier is None else tolerance_of(earlier)
+        new = tolerance_of(phase)
         if old is not None and new is not None and not new.is_as_strict_as(old):
             return f"it changes the tolerance of phase {phase.name!r} from {old} to {new}"
         if old is None and new is not None and removed and not any(map(new.is_as_strict_as, removed)):
@@ -180,7 +181,8 @@ async def objection_to_meanings(
 async def _predict_rejection(
     policy: TrustPolicy, versions: Sequence[RegisteredWorkflow], definition: WorkflowDefinition, index: int
 ) -> str:
-    phase, digest = definition.phases[index], definition_hash(definition)
+    phase = definition.phases[index]
+    digest = definition_hash(definition)
     name_hash, has_decimals, decimals = await policy.read("firstMeaning", index)
     if any(name_hash) and not keccak(phase.name.encode()).startswith(name_hash):
         names = (declared.name for version in versions for declared in version.definition.phases)

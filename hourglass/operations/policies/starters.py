@@ -70,7 +70,8 @@ async def explain_unlisted_starter(
     reader: Reader, creator: Address, definition: WorkflowDefinition, starter: Address
 ) -> str:
     """Return a sentence for each of the workflow's policies that rejects the starter, or "" if none does."""
-    chain, named = reader.chain, consumer_slots(definition, reader.chain.chain_id).values()
+    chain = reader.chain
+    named = consumer_slots(definition, reader.chain.chain_id).values()
     async with find_workflow_policies(reader, creator, definition.name, named) as policies:
         sentences = [
             f"The consumers of policy {policy} reject it until {await _describe_remedy(policy, starter, chain)}."

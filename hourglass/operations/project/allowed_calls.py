@@ -56,7 +56,8 @@ def _parse_entry(entry: object, path: str) -> list[Any]:
         value = WRITTEN_VALUE.search(match[2])
         cause = f"a signature has only types, not the value {value[1]}: {FIX_ARGUMENTS}" if value else error
         raise ValueError(f"`{path}`: {cause}") from error
-    inputs, fixed = function.declaration.inputs, fixed or []
+    inputs = function.declaration.inputs
+    fixed = fixed or []
     if not isinstance(fixed, list):
         raise ValueError(
             f"`{path}` must be followed by a list of the leading arguments of {function.signature}: write [{fixed}]"
@@ -69,7 +70,8 @@ def _parse_entry(entry: object, path: str) -> list[Any]:
 
 def _order_members(parameter: Parameter, value: object, path: str) -> object:
     """Return a fixed argument, with each struct as a list. Raises ValueError if its shape does not fit the type."""
-    kind, names = parameter.type, [member.name for member in parameter.components]
+    kind = parameter.type
+    names = [member.name for member in parameter.components]
     if parse_type(kind).is_dynamic:
         raise ValueError(
             f"`{path}` fixes an argument of type {kind}, but only types of a fixed size can be fixed"
@@ -95,7 +97,8 @@ def explain_open_arguments(entry: object, contracts: Collection[str]) -> Iterato
     pending = list(inputs[len(fixed) :])
     for parameter in pending:
         pending += filter(None, (*parameter.components, parameter.item))
-        name, is_address = parameter.name, "address" in parameter.type
+        name = parameter.name
+        is_address = "address" in parameter.type
         if name.startswith("$") or name.lower() in ("true", "false") or (is_address and name in contracts):
             yield (
                 f"has `{parameter}`, in which {name} is only the parameter's name, so it allows any value there: "

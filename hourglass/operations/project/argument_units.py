@@ -16,8 +16,10 @@ class Unit(Enum):
     STAKE = "write a stake with its unit, such as 100 ether"
 
 
-SUBSCRIPTION, SOURCE = "GuardedConsumer.Subscription", "StreamProofs.Source"
-LIMITS, BOUNDS = "Quorum.Limits", "BoundedPrices.Bounds"
+SUBSCRIPTION = "GuardedConsumer.Subscription"
+SOURCE = "StreamProofs.Source"
+LIMITS = "Quorum.Limits"
+BOUNDS = "BoundedPrices.Bounds"
 LIBRARY_UNITS = {
     (SUBSCRIPTION, "max_result_age"): Unit.SECONDS,
     (SOURCE, "table_overlap"): Unit.SECONDS,
@@ -57,12 +59,14 @@ def takes_bare_seconds(path: list[str]) -> bool:
 
 def convert_integer(struct: str, name: str, text: str, path: str) -> int | str:
     """Return a share's basis points, a duration's seconds, or else the text. Raises ValueError for a doubtful unit."""
-    unit, stated = unit_of(struct, name), f"`{path}` is {text}"
+    unit = unit_of(struct, name)
+    stated = f"`{path}` is {text}"
     is_strict = (struct, name) in LIBRARY_UNITS
     if explicit := EXPLICIT.fullmatch(text):
         text = explicit[2].strip()
         if not is_strict:
-            unit, is_strict = Unit.BASIS_POINTS if explicit[1] == "bps" else Unit.SECONDS, True
+            unit = Unit.BASIS_POINTS if explicit[1] == "bps" else Unit.SECONDS
+            is_strict = True
     written = _written_unit(text)
     if unit is None and written in (Unit.BASIS_POINTS, Unit.SECONDS):
         form, counted = ("seconds", "seconds") if written is Unit.SECONDS else ("bps", "basis points")

@@ -51,7 +51,8 @@ class _Build:
         paths = self.folder.glob(f"**/{name.rpartition(':')[2]}.json")
         # Prefer shallow paths, because other Foundry profiles may write their output to subfolders.
         for path in sorted(paths, key=lambda path: (len(path.parts), path)):
-            default_source, contracts = path.parent.relative_to(self.folder).as_posix(), _read(path)
+            default_source = path.parent.relative_to(self.folder).as_posix()
+            contracts = _read(path)
             if len(contracts) == 1:  # the file's name decides, so that a copy can be renamed
                 contracts = [
                     replace(contracts[0], name=path.stem, source=contracts[0].source or default_source)
@@ -166,7 +167,8 @@ def _is_same_file(source: str, given_path: str) -> bool:
 def _link_libraries(build: _Build, artifact: Artifact, callers: tuple[str, ...] = ()) -> CompiledContract:
     if str(artifact) in callers:
         raise invalid_config_error(f"The library {artifact} links to itself, so it has no CREATE2 address.")
-    code, libraries = artifact.code, list[bytes]()
+    code = artifact.code
+    libraries = list[bytes]()
     try:
         for file, names in (artifact.links or {}).items():
             for name, references in names.items():
@@ -179,7 +181,8 @@ def _link_libraries(build: _Build, artifact: Artifact, callers: tuple[str, ...] 
                 libraries += (*library.libraries, library.contract.bytecode)
                 address = bytes(compute_create2_address(library.contract.bytecode)).hex()
                 for reference in references:
-                    start, end = 2 * reference["start"], 2 * (reference["start"] + reference["length"])
+                    start = 2 * reference["start"]
+                    end = 2 * (reference["start"] + reference["length"])
                     code = code[:start] + address + code[end:]
         if placeholder := PLACEHOLDER.search(code):
             raise invalid_config_error(

@@ -27,7 +27,9 @@ class CallNames(Names):
     @classmethod
     def of_loaded(cls, folder: Path | None = None, chain_id: int | None = None) -> "CallNames":
         """Return what `contract` has read in this process, and the `calls` and addresses in a project's files."""
-        declarations, contracts, booleans = list[Declaration](), {}, []
+        declarations = list[Declaration]()
+        contracts = {}
+        booleans = []
         with suppress(HourglassError, OSError):  # A broken project only yields fewer names.
             if folder is not None:
                 project = load_project(folder)
@@ -52,7 +54,8 @@ class CallNames(Names):
 
     def describe_allowed(self, target: Address, prefix: bytes) -> str:
         """Return an entry of a forwarder's list. Nothing is shortened, because a reader approves these terms."""
-        selector, fixed = prefix[:SELECTOR_BYTES], prefix[SELECTOR_BYTES:]
+        selector = prefix[:SELECTOR_BYTES]
+        fixed = prefix[SELECTOR_BYTES:]
         function = self.functions.get(selector)
         text = f"{target}.{f'0x{selector.hex()}' if function is None else function.signature}"
         text = f"{text} on {self.contracts[target]}" if target in self.contracts else text

@@ -54,7 +54,8 @@ def changed_contracts(
         return {}
     deployed = read_addresses(folder, chain_id)
     resolved = resolved or ResolvedProject.offline(folder)
-    project, changed = resolved.config, {}
+    project = resolved.config
+    changed = {}
     # Mock contracts (`stand_ins`) exist only on a local chain. Other chains use the real contracts.
     contracts = project.all_contracts if chain_id in LOCAL_SOURCE_CHAINS else project.contracts
     if references.get("source_chain_id", chain_id) != chain_id:
@@ -113,9 +114,11 @@ async def review_contracts(
             changed = changed_contracts(folder, chain.chain_id, references, resolved)
         for name, address in contracts.items():
             if name in changed:
-                rule, text = "changed_contract", changed_contract_message(name, address, resolved.config)
+                rule = "changed_contract"
+                text = changed_contract_message(name, address, resolved.config)
             elif not await chain.has_code(address):
-                rule, text = "missing_contract", f"{name} is not at {address} on chain {chain.chain_id}."
+                rule = "missing_contract"
+                text = f"{name} is not at {address} on chain {chain.chain_id}."
             else:
                 continue
             findings.append(Finding(Severity.WARNING, rule, text, phases.get(address)))
@@ -129,7 +132,8 @@ async def deploy_project(
 
     `deliveries` is the contract that calls consumers on the payer's chain. Raises ConfigError or ChainError.
     """
-    outlines, is_source = Outlines(folder), payer.chain.chain_id == source.chain_id
+    outlines = Outlines(folder)
+    is_source = payer.chain.chain_id == source.chain_id
     project = replace(ResolvedProject.offline(folder, outlines), is_local=True)
     section = project.config.all_contracts if is_source else project.config.destination_contracts
     entries = set(project.config.contracts if is_source else section)
@@ -150,7 +154,9 @@ async def deploy_project(
 
 async def find_published_policies(source: Payer, folder: Path, chain: EvmChain) -> dict[str, Address]:
     """Return the policies of the connected feeds on `chain`, by name. Raises ConfigError or ChainError."""
-    project, config, published = load_project(folder), source.network.chain, dict[str, Address]()
+    project = load_project(folder)
+    config = source.network.chain
+    published = dict[str, Address]()
     if (config.deliveries if chain.chain_id == source.chain.chain_id else config.reports) is None:
         return published
     for feed in project.feeds.values():

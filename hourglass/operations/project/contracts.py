@@ -119,7 +119,9 @@ class _Deployer:
 
     async def deploy(self, contracts: Mapping[str, ContractSpec]) -> list[DeployedProjectContract]:
         """Deploy the policies and contracts that need it, and save each new address."""
-        folder, chain, note = self.project.folder, self.chain, self.sender.progress.note
+        folder = self.project.folder
+        chain = self.chain
+        note = self.sender.progress.note
         entries = {*self.project.config.policies, *contracts}
         contracts = self.project.deployable_contracts(contracts, self.sender.progress.warn)
         recorded = await self._read_recorded(entries)
@@ -174,7 +176,8 @@ class _Deployer:
 
     async def _read_recorded(self, entries: Collection[str]) -> dict[str, Address]:
         """Return the chain's entries in `addresses.json`. Raises ConfigError if a real contract is missing."""
-        project, chain = self.project, self.chain
+        project = self.project
+        chain = self.chain
         if project.is_local:
             recorded = {}
             with suppress(DefinitionError):  # a local network overwrites invalid entries
@@ -303,13 +306,16 @@ class _Deployer:
         recorded: Mapping[str, Address],
     ) -> tuple[dict[str, Address], dict[str, Creation]]:
         """Return each entry's address, and the entries to create. Nothing is sent."""
-        project, chain, note = self.project, self.chain, self.sender.progress.note
+        project = self.project
+        chain = self.chain
+        note = self.sender.progress.note
         names = project.deployable_policies(self.sender.progress.warn)
         entries = {
             name: project.contract(name, spec) for name, spec in contracts.items() if name not in known
         }
         network = with_project_references(project.config, self.references, chain.chain_id)
-        addresses, creations = dict[str, Address](), dict[str, Creation]()
+        addresses = dict[str, Address]()
+        creations = dict[str, Creation]()
         for name in (*names, *contracts):
             if name in known or (name in project.adopted and name in self.options.published):
                 addresses[name] = known.get(name) or recorded[name]
@@ -332,7 +338,8 @@ class _Deployer:
             if kept and (origin or kept) in unchanged and await chain.has_code(kept):
                 addresses[name] = kept
                 continue
-            addresses[name], creations[name] = creation.create2_address, creation
+            addresses[name] = creation.create2_address
+            creations[name] = creation
             if kept and name in self._mocks and origin != kept and not is_for_safe():
                 # Only a mock at its own CREATE2 address is known to have got that address from this module. The user
                 # may have written any other, so the mock goes there.
@@ -364,7 +371,8 @@ class _Deployer:
 
     async def _build_policy(self, name: str, references: References) -> Creation:
         project = self.project
-        policy, stated = project.policy(name), project.config.policies[name]
+        policy = project.policy(name)
+        stated = project.config.policies[name]
         if project.is_rehearsal and policy.min_stake is None:
             policy = policy.model_copy(update={"min_stake": 0})
             self.sender.progress.warn(
@@ -392,11 +400,15 @@ class _Deployer:
         self, creation: Creation, addresses: Mapping[str, Address], earlier: Address | None, is_in_place: bool
     ) -> int:
         """Deploy an entry, and return the gas used."""
-        chain, sender, name, gas_used = self.chain, self.sender, creation.name, 0
+        chain = self.chain
+        sender = self.sender
+        name = creation.name
+        gas_used = 0
         await self._check_subscription(creation.arguments, addresses)  # a new policy exists only now
         for library in creation.libraries:
             gas_used += await deploy_if_missing(chain, sender, library)
-        address, is_new = addresses[name], await self._is_new(creation, addresses[name])
+        address = addresses[name]
+        is_new = await self._is_new(creation, addresses[name])
         if creation.replaces_mock:
             await clear_storage(chain.rpc, name, address)
             sender.progress.warn(

@@ -26,7 +26,9 @@ OTHER_CALLER = Address(keccak(b"hourglass other deployer")[-ADDRESS_BYTES:])
 SWITCH, CONSTRUCTOR = (
     Address(keccak(label)[-ADDRESS_BYTES:]) for label in (b"hourglass switch", b"hourglass code")
 )
-CALL, CALLCODE, DELEGATECALL = "f1", "f2", "f4"
+CALL = "f1"
+CALLCODE = "f2"
+DELEGATECALL = "f4"
 FORWARD = "0x6000600060006000600073{address}5a{opcode}3d600060003e602e573d6000fd5b3d6000f3"
 """EVM code that runs an address's code without calldata, and returns or reverts with its output."""
 CREATE = "0x3660006000373660006000f03d600060003e6019573d6000fd5b00"

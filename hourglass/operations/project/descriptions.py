@@ -40,7 +40,8 @@ def describe_arguments(
 ) -> Iterator[str]:
     """Yield a line for each argument. `labels` has the names of addresses, and the phase's under `phase_index`."""
     for index, (parameter, value) in enumerate(zip(parameters, values, strict=True)):
-        name, kind = setting_name(parameter) or str(index), str(parameter["type"])
+        name = setting_name(parameter) or str(index)
+        kind = str(parameter["type"])
         if describe_allowed and struct_name(parameter) == ALLOWED_CALL and kind.endswith("]"):
             for number, (target, prefix) in enumerate(value):
                 yield f"{path}{name}[{number}]: {describe_allowed(to_address(target), prefix)}"

@@ -48,7 +48,8 @@ def find_doubtful_terms(project: ResolvedProject) -> Iterator[str]:
 
 
 def _explain_terms(resolved: ResolvedProject, text: YamlText) -> Iterator[tuple[SettingPath, str]]:
-    folder, project = resolved.folder, resolved.config
+    folder = resolved.folder
+    project = resolved.config
     for path, value in iter_leaves(text.values):
         if path[0] in ("policies", "feeds", "funding"):
             yield path, _explain_setting(path, value)
@@ -100,14 +101,17 @@ def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> s
     """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
     ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
     listed = parse_function_signature(signature).declaration
-    views, is_complete, may_be_declared = dict[str, bool](), False, False
+    views = dict[str, bool]()
+    is_complete = False
+    may_be_declared = False
     for abi, members, is_mock in find_abis(target, project.folder, project.config, section == "contracts"):
         functions = {func.signature: func.declaration.is_view for func in chain(*members.functions.values())}
         lacks_listed = may_be_declared and listed.name not in members.functions
         if is_mock and (views.keys() - functions.keys() or lacks_listed):
             continue  # It lacks a declared function, so it is a template's leftover.
         # Solidity declarations usually cover only what the handlers use, and a fallback function may accept any call.
-        words, views = set(JSON_WORD.findall(str(abi))), functions | views
+        words = set(JSON_WORD.findall(str(abi)))
+        views = functions | views
         # Authors list `TOKEN_CALLS` to move a forwarder's tokens, and rarely declare or mock them.
         is_proof = signature not in TOKEN_CALLS or ("constructor" in words and not is_mock)
         is_complete |= is_proof and "inputs" in words and "fallback" not in members.omitted

@@ -112,7 +112,8 @@ class ImpliedArguments:
         if self.deployed_age_s is not None:
             return self.deployed_age_s
         is_open = find_stated(self.parameters, self.given, "payload_hash") == "$any_payload"
-        phases, lifetimes = self._outline.definition.phases, self._outline.call_lifetimes
+        phases = self._outline.definition.phases
+        lifetimes = self._outline.call_lifetimes
         payloads = None if is_open else self._outline.payloads
         return longest_age_s(
             [
@@ -198,7 +199,8 @@ class ImpliedArguments:
     @property
     def operator_set(self) -> SetKey:
         """The operator set of the contract's phase. As with the threshold, a policy that forbids it prevails."""
-        avs, number = self._phase.options.avs or None, self._phase.operator_set_id
+        avs = self._phase.options.avs or None
+        number = self._phase.operator_set_id
         admitted = self._policy.operator_sets or (number,)
         if avs is None and number not in admitted:
             if len(admitted) > 1:

@@ -56,7 +56,8 @@ class Outline:
     @classmethod
     def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
         """Return the outline of a loaded workflow. Raises DefinitionError."""
-        definition, deliveries = workflow.compile(), dict[str, tuple[int, ...]]()
+        definition = workflow.compile()
+        deliveries = dict[str, tuple[int, ...]]()
         contracts = {*project.all_contracts, *project.destination_contracts}
         for index, phase in enumerate(definition.phases):
             consumers = filter(None, (phase.consumer, *phase.remote_consumers))

@@ -81,7 +81,8 @@ def explain_rejection(stated: PolicyConfig, definition: WorkflowDefinition) -> s
 
 
 def _find_relaxed(config: PolicyConfig, new: WorkflowDefinition, old: WorkflowDefinition) -> Iterator[str]:
-    (sets, threshold, stake), (old_sets, old_threshold, old_stake) = _quorum_of(new), _quorum_of(old)
+    (sets, threshold, stake) = _quorum_of(new)
+    (old_sets, old_threshold, old_stake) = _quorum_of(old)
     if not set(sets) <= set(old_sets):
         yield f"`operator_sets` would be {list(sets)} instead of {list(old_sets)}"
     if config.min_threshold is None and threshold < old_threshold:

@@ -129,7 +129,8 @@ class ResolvedProject:
         if not isinstance(spec, dict):
             return contract_name(spec), self._with_stakes(list(spec[1:]))
         with naming_entry(name):
-            implied, spec = self._implied(name, spec), self._with_forwarder(name, spec)
+            implied = self._implied(name, spec)
+            spec = self._with_forwarder(name, spec)
             given = _with_phase_number(implied)
             return contract_name(spec), self._with_stakes(
                 order_arguments(implied.parameters, given, implied.value_of)
@@ -152,7 +153,8 @@ class ResolvedProject:
                 f"a forwarder serves one workflow, but {len(users)} deliver to it: give the phases of only one "
                 f'workflow `deliver_to=contract_address("{name}")`'
             )
-        outline, indexes = users[0], users[0].deliveries[name]
+        outline = users[0]
+        indexes = users[0].deliveries[name]
         if conflict := explain_conflict(
             outline.definition, indexes, outline.call_lifetimes, outline.payloads
         ):
@@ -161,7 +163,8 @@ class ResolvedProject:
         return {CONTRACT_KEY: STREAM_FORWARDER if is_watch else RESULT_FORWARDER, **spec}
 
     def _implied(self, name: str, spec: Mapping[str, Any]) -> ImpliedArguments:
-        may_be_shared, spec = is_forwarder(spec), self._with_forwarder(name, spec)
+        may_be_shared = is_forwarder(spec)
+        spec = self._with_forwarder(name, spec)
         return ImpliedArguments(
             name,
             compiled_contract(self.folder, spec[CONTRACT_KEY]).contract.constructor_inputs,
@@ -186,7 +189,8 @@ class ResolvedProject:
         return argument
 
     async def _read_policies(self, chain: EvmChain, *, is_final: bool) -> dict[str, DeployedTerms]:
-        names, deployed = [name for name, entry in self.config.policies.items() if entry.follows_workflow], {}
+        names = [name for name, entry in self.config.policies.items() if entry.follows_workflow]
+        deployed = {}
         listed = read_addresses(self.folder, chain.chain_id) if names else {}
         for name in names:
             if name in listed and (policy := await policy_at(chain, listed[name])):
@@ -199,7 +203,8 @@ class ResolvedProject:
 
     async def _read_forwarder_ages(self, chain: EvmChain) -> dict[str, int]:
         specs = (*self.config.contracts.items(), *self.config.destination_contracts.items())
-        names, ages = {name for name, spec in specs if is_forwarder(spec)}, {}
+        names = {name for name, spec in specs if is_forwarder(spec)}
+        ages = {}
         listed = read_addresses(self.folder, chain.chain_id) if names else {}
         for name in names.intersection(listed):
             for contract, view in ((STREAM_FORWARDER, "maxAge"), (RESULT_FORWARDER, "maxResultAge")):
@@ -222,7 +227,8 @@ class ResolvedProject:
         }
 
     async def _find_adopted(self, chain: EvmChain) -> frozenset[str]:
-        names, adopted = {feed.policy for feed in self.config.feeds.values()}, set()
+        names = {feed.policy for feed in self.config.feeds.values()}
+        adopted = set()
         listed = read_addresses(self.folder, chain.chain_id) if names else {}
         for name in names.intersection(listed):
             policy = await policy_at(chain, listed[name])

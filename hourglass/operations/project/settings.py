@@ -37,7 +37,8 @@ from hourglass.workflow.rules import Rules
 CONTRACT_KEY = "contract"
 """The key that names the Solidity contract. It is a keyword of Solidity, so no parameter has this name."""
 LISTED_CALL = re.compile(r"(?:\$[\w-]+|0x\w{40})\.[\w ]+\(")
-MAX_CREATION_BYTES, CALL_BYTES = 49_152, 160
+MAX_CREATION_BYTES = 49_152
+CALL_BYTES = 160
 CALLS_LIMIT = (
     f"EIP-3860 allows {MAX_CREATION_BYTES:,} bytes, which hold 234 calls of a forwarder, or 195 with one fixed "
     "argument each. Fix fewer arguments, so that one entry covers several calls, or use several forwarders."

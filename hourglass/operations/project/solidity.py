@@ -41,7 +41,8 @@ def install_library(project: Path) -> int:
 
     Raises ConfigError if something else is in its place, or the folder cannot be written.
     """
-    target, files = project / LIBRARY, library_files()
+    target = project / LIBRARY
+    files = library_files()
     if target.is_symlink() or (target.exists() and not (target / VERSION_FILE).is_file()):
         raise invalid_config_error(f"{target} was not installed by this command: move it away first.")
     with file_errors(f"{target} cannot be written"):

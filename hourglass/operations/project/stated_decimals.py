@@ -53,7 +53,8 @@ def read_literal_decimals(folder: Path, chain_id: int, *, is_source: bool) -> di
         project = load_project(folder)
     except ConfigError:
         return {}
-    contracts, literals = project.contracts if is_source else project.destination_contracts, {}
+    contracts = project.contracts if is_source else project.destination_contracts
+    literals = {}
     for name, address in read_addresses(folder, chain_id).items():
         if name not in contracts or is_forwarder(contracts[name]):
             continue

@@ -29,7 +29,9 @@ def build_project(folder: Path) -> Bundle:
 
 def prepare_release(folder: Path) -> tuple[Bundle, list[Workflow]]:
     """Return the bundle and the workflows to publish. Raises the errors of `build_project`."""
-    project, bundle, workflows = load_project(folder), build_project(folder), load_workflows(folder)
+    project = load_project(folder)
+    bundle = build_project(folder)
+    workflows = load_workflows(folder)
     if not (names := [workflow.name for workflow in workflows]):
         raise invalid_config_error(
             "The project has only TaskMailbox handlers, and a task cannot name a release."
@@ -45,7 +47,8 @@ def prepare_release(folder: Path) -> tuple[Bundle, list[Workflow]]:
 
 def load_workflows(folder: Path) -> list[Workflow]:
     """Load the project's workflows that have phases, in the order of `hourglass.yaml`."""
-    loaded, requested = dict[str, Workflow](), set[tuple[Path, str]]()
+    loaded = dict[str, Workflow]()
+    requested = set[tuple[Path, str]]()
     for workflow in map(load_workflow, load_project(folder).specs(folder)):
         loaded[workflow.name] = workflow
         requested |= requested_contracts

@@ -73,7 +73,8 @@ async def check_bundle(
     Raises:
         ReleaseError: Operators could not install or load the bundle.
     """
-    config, lock = load_project(folder).release, read_lock(folder)
+    config = load_project(folder).release
+    lock = read_lock(folder)
     python = config.python
     uses = find_uses(bundle.files, (entry.path for entry in bundle.manifest.workflows), python)
     progress.warn(
@@ -118,7 +119,8 @@ def require_locked_imports(bundle: Bundle) -> None:
     if not uses or not (provided := provided_modules()):
         return
     loaded = sys.modules.keys() - {name.partition(".")[0] for name in provided}
-    origins, locked = (packages_distributions(), {pin.name for pin in bundle.manifest.dependencies})
+    origins = packages_distributions()
+    locked = {pin.name for pin in bundle.manifest.dependencies}
     for use in uses:
         # An import inside a block may never run, or its error may be caught. Only a test load can tell.
         if not bundle.files[use.file].splitlines()[use.line - 1].startswith((b"import ", b"from ")):
@@ -284,7 +286,8 @@ def _is_ignored(path: str, rules: list[tuple[Patterns, bool]]) -> bool:
     """Apply the last matching rule to each folder on the way to the file, and to the file."""
     names = path.split("/")
     for depth in range(1, len(names) + 1):
-        step, is_folder = "/".join(names[:depth]), depth < len(names)
+        step = "/".join(names[:depth])
+        is_folder = depth < len(names)
         if next(
             (ignores for patterns, ignores in reversed(rules) if patterns.matches(step, is_folder)), False
         ):
@@ -334,10 +337,12 @@ async def load_bundle(bundle: Bundle, packages: Path | None, chain_id: int | Non
     environment = {CHAIN: os.environ.get(CHAIN, str(LOCAL_CHAIN)) if chain_id is None else str(chain_id)}
     with tempfile.TemporaryDirectory(prefix="hourglass-release-") as temporary:
         folder = await asyncio.to_thread(Path(temporary).resolve)
-        code, packages = folder / "code", packages or folder / "packages"
+        code = folder / "code"
+        packages = packages or folder / "packages"
         await asyncio.to_thread(unpack, bundle, code)
         try:
-            failure, warning = await _load_confined(bundle, code, packages, environment), None
+            failure = await _load_confined(bundle, code, packages, environment)
+            warning = None
         except _LoaderError as error:
             failure, warning = None, f"The release was not test-loaded in the sandbox: {error}"
         if failure is None:

@@ -88,7 +88,8 @@ class StreamMover:
             for stream in running
             if stream.version.version == self.latest.version
         }
-        outcomes, moving = [], []
+        outcomes = []
+        moving = []
         for stream in running:
             if stream.version.version == self.latest.version:
                 continue
@@ -141,7 +142,8 @@ class StreamMover:
         return False
 
     async def _running_streams(self, even_if_all_latest: bool = False) -> AsyncIterator[RunningStream]:
-        chain, latest = self.payer.chain, self.latest
+        chain = self.payer.chain
+        latest = self.latest
         versions = {
             version.workflow_id: version
             for version in await recent_versions(chain, latest)
@@ -164,7 +166,9 @@ class StreamMover:
 
         The handover ignores executions that untrusted accounts started.
         """
-        chain, config, creator = self.payer.chain, self.payer.network.chain, self.latest.creator
+        chain = self.payer.chain
+        config = self.payer.network.chain
+        creator = self.latest.creator
         if initiator == creator:
             return "creator"
         schedules = await open_schedules(chain, config)
@@ -178,7 +182,8 @@ class StreamMover:
 
     def _reason_to_keep(self, stream: RunningStream) -> str:
         """Return why the execution must finish on its own version, or "" if it can be replaced."""
-        old, new = stream.version, self.latest
+        old = stream.version
+        new = self.latest
         if stream.starter == "other":
             return f"{stream.start.initiator} started it, so this account cannot restart it"
         if not (old.definition.has_only_streams and new.definition.has_only_streams):
@@ -207,7 +212,8 @@ class StreamMover:
 
     async def _choose_starter(self, stream: RunningStream) -> Address:
         """Return the starter of a stream's replacement: its schedule, that schedule's successor, or the creator."""
-        payer, old = self.payer, stream.start
+        payer = self.payer
+        old = stream.start
         is_scheduled = stream.starter == "timed schedule"
         schedules = await open_schedules(payer.chain, payer.network.chain) if is_scheduled else None
         if schedules is None:
@@ -236,9 +242,12 @@ class StreamMover:
 
         A payload succeeds when every stream has a recent certified value for that payload.
         """
-        network, chain, definition = self.payer.network, self.payer.chain, self.latest.definition
+        network = self.payer.network
+        chain = self.payer.chain
+        definition = self.latest.definition
         sources = Sources(network.aggregators, read_access_token(network), network.names)
-        connection, live = Connection(chain, None, POLL_S, sources=sources), set()
+        connection = Connection(chain, None, POLL_S, sources=sources)
+        live = set()
         # A value that is more than one interval old may be the last of an execution that has stopped.
         since = (await chain.head()).timestamp
 

@@ -48,7 +48,8 @@ class ReleaseHistory:
 
     def release_before(self, version: RegisteredWorkflow) -> bytes | None:
         """Return the last other release that this workflow ran before this version, if any."""
-        name, own = version.definition.name, release_of(version.definition)
+        name = version.definition.name
+        own = release_of(version.definition)
         earlier = (
             release_of(other.definition)
             for other in reversed(self.versions)
@@ -158,7 +159,8 @@ async def require_releases(chain: EvmChain, config: ChainConfig) -> EvmReleases:
 
 async def read_history(releases: EvmReleases, creator: Address, progress: Progress) -> ReleaseHistory:
     """Read a creator's releases and versions. Raises ChainError."""
-    chain, announcements = releases.chain, await releases.announcements(creator)
+    chain = releases.chain
+    announcements = await releases.announcements(creator)
     versions = []
     if announcements:
         topics = (None, [creator.rjust(WORD_BYTES, b"\0")])

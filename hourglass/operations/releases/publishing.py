@@ -128,7 +128,8 @@ async def publish_project(
     releases = await require_releases(payer.chain, payer.network.chain)
     with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
         bundle, workflows = built or prepare_release(folder)
-        resolved, doubts = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True)), list[str]()
+        resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
+        doubts = list[str]()
         check_project(resolved, {}, (), doubts.append)
     announced = await releases.announcements(payer.address)
     known = next((entry for entry in announced if entry.digest == bundle.digest), None)
@@ -199,7 +200,8 @@ async def publish_project(
             declarations.removed = find_removed(await _read_history(payer, releases))
         if listings:  # A listed successor lets this run end the schedule that it replaces.
             await admit_starters(payer, definitions, switch.declared.starters, listings)
-        reviewed, switch.declared = switch.declared.steps, await declarations.apply()
+        reviewed = switch.declared.steps
+        switch.declared = await declarations.apply()
         # The second plan lacks the steps of the switch.
         before = list(takewhile(lambda step: step.apply is None, reviewed))
         after = [step for step in reviewed[len(before) :] if step.apply is None]
@@ -344,8 +346,11 @@ async def _review(
     Raises ConfigError if the registration would be rejected. The check runs before the release is announced, so the
     author learns of a problem without waiting for operators.
     """
-    chain, config, plain = payer.chain, payer.network.chain, workflow.compile()
-    definition, latest = with_release(plain, digest), await chain.latest_workflow(payer.address, plain.name)
+    chain = payer.chain
+    config = payer.network.chain
+    plain = workflow.compile()
+    definition = with_release(plain, digest)
+    latest = await chain.latest_workflow(payer.address, plain.name)
     if latest is not None and latest.definition == definition:
         return definition, ""
     triggers = options.sources_after(latest)

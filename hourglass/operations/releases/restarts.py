@@ -71,7 +71,8 @@ class Restarter:
             postponement = (
                 f"a batch cannot check that it still waits, because the chain has no factory at {FACTORY}"
             )
-        outcomes, due = [], list[RestartPlan]()
+        outcomes = []
+        due = list[RestartPlan]()
         for plan in await plan_restarts(self.payer, self.latest, replaced_by=self.replaced_by):
             if plan.action == "keep":
                 reason = plan.reason
@@ -86,7 +87,8 @@ class Restarter:
                 continue
             state: Literal["failed", "kept"] = "failed" if plan.is_cancelled else "kept"
             outcomes.append(Restart(plan.execution.execution_id, state, detail=reason))
-        name, version = self.latest.definition.name, self.latest.version
+        name = self.latest.definition.name
+        version = self.latest.version
         show_plans(self.payer, f"Moving waiting executions of {name} to version {version}:", due)
         if postponement and due:
             start_later_part(
@@ -123,7 +125,9 @@ class Restarter:
 
     async def _check_start(self, plan: RestartPlan) -> None:
         """Raise RevertedError or ConfigError if the replacement could not start now."""
-        chain, latest, execution = self.payer.chain, self.latest, plan.execution
+        chain = self.payer.chain
+        latest = self.latest
+        execution = plan.execution
         await require_valid_tables(chain, latest)
         price = None
         if (vault := await FeeVault.find(chain)) is not None:
@@ -148,7 +152,9 @@ class Restarter:
 
     async def _cancel(self, plan: RestartPlan) -> Restart | None:
         """Cancel the execution. Return its outcome if it has moved on since it was planned, and otherwise None."""
-        payer, chain, old = self.payer, self.payer.chain, plan.execution.execution_id
+        payer = self.payer
+        chain = self.payer.chain
+        old = plan.execution.execution_id
         moved_on = Restart(old, "kept", detail="it has stopped waiting, and a restart could act twice")
         if not await is_running(chain, old) or not await is_waiting(payer, plan.execution, plan.version):
             return moved_on
@@ -176,7 +182,8 @@ class Restarter:
         payer = self.payer
         if plan.schedule is None:
             return await start_workflow(payer, self.latest, plan.execution.payload, self.max_fee)
-        account, address = await open_schedule_account(payer), plan.schedule.address
+        account = await open_schedule_account(payer)
+        address = plan.schedule.address
         # In a Safe's batch, no occurrence can start between the cancellation and `startNow`.
         if not is_for_safe() and plan.schedule.schedule.overlap is not Overlap.START:
             if await account.schedules.due_timestamp(address) is not None:

@@ -126,7 +126,9 @@ async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -
     transactions after a registration, so an interrupted run can leave some unset. Each setting is therefore read from
     the newest version in which it is set.
     """
-    chain, network, definition = payer.chain, payer.network, versions[-1].definition
+    chain = payer.chain
+    network = payer.network
+    definition = versions[-1].definition
     deliveries = await open_deliveries(chain, network.chain)
     reports = await open_reports(chain, network.chain)
     ids = [

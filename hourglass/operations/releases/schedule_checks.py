@@ -34,7 +34,10 @@ async def check_schedules(
     Raises:
         ConfigError: The switch would open a gap in a scheduled stream.
     """
-    name, views, is_rollback, plan = definition.name, [], plan is None, plan or Plan()
+    name = definition.name
+    views = []
+    is_rollback = plan is None
+    plan = plan or Plan()
     if payer.network.chain.schedules is not None and (is_rollback or _stream_durations_s(definition)):
         account = await open_schedule_account(payer)
         active = [
@@ -81,7 +84,8 @@ async def _check_streams(
     now = (await payer.chain.head()).timestamp
     planned = plan.new_timings.get(definition.name, [])
     for stream in await StreamMover(payer, latest, skipped=plan.dropped).list_running():
-        payload, old = stream.start.payload, stream.version.definition
+        payload = stream.start.payload
+        old = stream.version.definition
         existing = [view for view in views if view.schedule.payload == payload]
         new = [timing for timing in planned if timing.payload == payload]
         uncovered = {
@@ -96,7 +100,8 @@ async def _check_streams(
         # A stream with a new name may replace any earlier stream, so it is compared with the shortest.
         shortest_s = min(before.values(), default=0)
         shortened = [lasts_s for name, lasts_s in uncovered.items() if lasts_s < before.get(name, shortest_s)]
-        is_shorter, lasts_s = bool(shortened), min(shortened or uncovered.values())
+        is_shorter = bool(shortened)
+        lasts_s = min(shortened or uncovered.values())
         subject = f"Executions of {definition.name} will last {lasts_s} s"
         stream_id = f"0x{stream.start.execution_id.hex()}"
         if not existing and not new:
@@ -133,7 +138,8 @@ def _covers(view: ScheduleView, now: int, lasts_s: int) -> bool:
 
 def _will_cover(schedule: Schedule, now: int, lasts_s: int) -> bool:
     """Like `_covers`, for a schedule that does not exist yet."""
-    timing, times = replace(schedule, first_at=schedule.first_at or now + schedule.interval_s), [now]
+    timing = replace(schedule, first_at=schedule.first_at or now + schedule.interval_s)
+    times = [now]
     while len(times) <= CHECKED_OCCURRENCES and (later := next_occurrence_after(timing, times[-1])):
         times.append(later)
     return _leaves_no_gap(schedule, times, lasts_s)

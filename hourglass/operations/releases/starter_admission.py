@@ -48,7 +48,8 @@ class Listing:
 
     def to_step(self) -> Step:
         """Return the step of a plan. Listing an existing starter needs consent, because it may have been removed."""
-        policy, starters = self.site.policy, " and ".join((*map(str, self.missing), *self.planned))
+        policy = self.site.policy
+        starters = " and ".join((*map(str, self.missing), *self.planned))
         text = f"the policy {policy.address} accept executions of {self.workflow} from {starters}"
         if not self.is_permitted:
             text = f"Have its owner {self.owner} let {text}, with `hourglass policy allow-starter`."
@@ -66,7 +67,9 @@ class Listing:
 
     async def advance(self, source_id: int, may_send: bool) -> Blocker | None:
         """Send what the account may send, and return what remains. Raises ConfigError or ChainError."""
-        policy, payer, problem = self.site.policy, self.site.payer, self.problem
+        policy = self.site.policy
+        payer = self.site.payer
+        problem = self.problem
         if self.is_permitted and may_send:
             calls = [policy.build_call("allowStarter", str(starter), True) for starter in self.missing]
             if (step := await send_as_owner(payer, self.owner, calls)).is_done:
@@ -75,7 +78,8 @@ class Listing:
             return Blocker(
                 f"{problem} The timelock {self.owner} lists them if you publish again at {ready_at}."
             )
-        party, option = f"Its owner {self.owner} must run", "--key OWNER_KEY"
+        party = f"Its owner {self.owner} must run"
+        option = "--key OWNER_KEY"
         if await Timelock.find(policy.chain, self.owner):
             party = f"A proposer of the timelock {self.owner} must run, now and again after its delay"
         elif await is_contract_account(policy.chain, self.owner):
@@ -97,10 +101,13 @@ async def open_listings(
     is_registered: bool = False,
 ) -> AsyncIterator[tuple[list[Listing], list[Blocker]]]:
     """Yield a listing for each policy that lacks a starter, and what no listing can mend. Raises ChainError."""
-    listings, blockers, unread = list[Listing](), list[Blocker](), list[int]()
+    listings = list[Listing]()
+    blockers = list[Blocker]()
+    unread = list[int]()
     async with AsyncExitStack() as stack:
         for definition in definitions:
-            name, own = definition.name, starters.get(definition.name, Starters())
+            name = definition.name
+            own = starters.get(definition.name, Starters())
             if not (own.existing or own.planned):
                 continue
             consumers = consumer_slots(definition, payer.chain.chain_id)

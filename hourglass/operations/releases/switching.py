@@ -34,7 +34,8 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
-FIRST_POLL_S, MAX_POLL_S = 0.25, 5.0
+FIRST_POLL_S = 0.25
+MAX_POLL_S = 5.0
 TABLE_REFRESH_S = 60.0
 """How often the operator tables are read again during a wait, which can last for days."""
 HANDOVER_TIMEOUT_S = 120.0
@@ -164,7 +165,8 @@ async def open_bus(payer: Payer, options: SwitchOptions) -> AsyncIterator[NatsBu
 
     With `options.force`, an unavailable bus yields None instead of an error.
     """
-    config, bus = payer.network.bus, None
+    config = payer.network.bus
+    bus = None
     if config is None and not options.force:
         raise invalid_config_error(
             "The network file has no `bus` setting, so operators' readiness cannot be read. Add it, or pass --force "
@@ -274,11 +276,15 @@ async def _wait_for_quorum(
 ) -> Readiness:
     """Poll the agents' reports until a quorum is ready or the time is up, and report each change."""
     clock = asyncio.get_running_loop().time
-    deadline, delay_s, shown, refresh_at = clock() + timeout_s, FIRST_POLL_S, "", clock() + TABLE_REFRESH_S
+    deadline = clock() + timeout_s
+    delay_s = FIRST_POLL_S
+    shown = ""
+    refresh_at = clock() + TABLE_REFRESH_S
     quorums = await read_quorums(payer.chain, definitions)
     while True:
         if clock() >= refresh_at:
-            quorums, refresh_at = await read_quorums(payer.chain, definitions), clock() + TABLE_REFRESH_S
+            quorums = await read_quorums(payer.chain, definitions)
+            refresh_at = clock() + TABLE_REFRESH_S
         notes = await read_agent_notes(
             bus, operators_of(quorums), [quorum.operator_set for quorum in quorums]
         )
@@ -304,11 +310,9 @@ async def plan_switch(
 
     Sends nothing. Raises ChainError, or ConfigError if a policy or `max_fee` forbids the switch.
     """
-    steps, moves, chain_id = (
-        await _plan_proposals(payer, definitions, options, plan),
-        [],
-        payer.chain.chain_id,
-    )
+    steps = await _plan_proposals(payer, definitions, options, plan)
+    moves = []
+    chain_id = payer.chain.chain_id
     for definition in definitions:
         latest = await payer.chain.latest_workflow(payer.address, definition.name)
         sources = options.sources_after(latest)

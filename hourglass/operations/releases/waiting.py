@@ -174,7 +174,9 @@ async def _plan(
     def keep(reason: str) -> RestartPlan:
         return RestartPlan(execution, version, "keep", reason=reason)
 
-    initiator, schedule, schedules = execution.initiator, None, None
+    initiator = execution.initiator
+    schedule = None
+    schedules = None
     if initiator != payer.address:
         schedules = await open_schedules(payer.chain, payer.network.chain)
         if schedules is None or await schedules.owner_of(initiator) != payer.address:
@@ -227,11 +229,15 @@ async def _without_successor(
     successors: list[Start],
 ) -> list[ExecutionView]:
     """Return the executions that were cancelled after `latest` was registered, and that no later start replaces."""
-    chain, progress = payer.chain, payer.progress
-    since, registered_at = await earliest_start(chain, versions), (0, 0)
+    chain = payer.chain
+    progress = payer.progress
+    since = await earliest_start(chain, versions)
+    registered_at = (0, 0)
     async for logged in events_since(chain, since, "WorkflowRegistered", ([latest.workflow_id],), progress):
         registered_at = _position(logged)
-    by_id, unclaimed, orphans = {view.execution_id: view for view in cancelled}, list(successors), []
+    by_id = {view.execution_id: view for view in cancelled}
+    unclaimed = list(successors)
+    orphans = []
     async for logged in events_since(chain, since, "WorkflowCancelled", (), progress):
         if not isinstance(logged.event, WorkflowCancelled) or _position(logged) < registered_at:
             continue

@@ -39,7 +39,8 @@ def review_declared_abis(workflow: Workflow) -> list[Finding]:
     places: dict[str, str] = {}
     with suppress(ConfigError, DefinitionError):  # Other checks report a broken project file.
         if folder := find_workflow_project(workflow):
-            project, uses = load_project(folder), defaultdict[tuple[Address, int | None], list[AbiUse]](list)
+            project = load_project(folder)
+            uses = defaultdict[tuple[Address, int | None], list[AbiUse]](list)
             for use in find_abi_uses(workflow, folder):
                 uses[use.address, use.chain_id].append(use)
             for target, own in uses.items():
@@ -122,7 +123,8 @@ def _compare_events(event: EventSignature, compiled: Declaration, filter_count: 
 
 def _compare_functions(declared: Declaration, compiled: Declaration) -> str:
     """Return the effect of the difference between two functions of one signature, or ""."""
-    read, returned = declared.outputs or (), compiled.outputs or ()
+    read = declared.outputs or ()
+    returned = compiled.outputs or ()
     # Only a read decodes its result, and it may omit the last values.
     if (declared.is_view or compiled.is_view) and (layout := _layout(read)) != _layout(returned)[
         : len(layout)

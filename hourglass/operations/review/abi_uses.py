@@ -115,7 +115,8 @@ class _Scope:
             case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name), args=[owner, second, *filters]):
                 if name not in (*TAKES_EVENT, *TAKES_FUNCTION):
                     return
-                target, signature = self._evaluate(owner), self._evaluate(second)
+                target = self._evaluate(owner)
+                signature = self._evaluate(second)
                 if isinstance(target, Contract | bytes | str) and isinstance(signature, str | EventSignature):
                     member = (
                         parse_function_signature(signature)

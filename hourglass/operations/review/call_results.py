@@ -49,7 +49,8 @@ WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 
 def review_call_results(workflow: Workflow) -> list[Finding]:
     """Return a warning for each function of a forwarder's list whose result the forwarder ignores or misreads."""
-    project, texts = find_project_of(workflow), list[str]()
+    project = find_project_of(workflow)
+    texts = list[str]()
     for phase in filter(returns_calls, workflow.phases):
         for consumer in consumers_of(phase):
             listed = list(_explain_listed(consumer, *project)) if project else []
@@ -116,7 +117,8 @@ def _merge_outputs(declarations: Sequence[Declaration]) -> list[Parameter]:
 def _names_an_outcome(output: Parameter) -> bool:
     if output.name == "ignored":
         return False
-    words, innermost = [word.lower() for word in WORD.findall(output.name)], output
+    words = [word.lower() for word in WORD.findall(output.name)]
+    innermost = output
     while innermost.item is not None:
         innermost = innermost.item
     if innermost.components:  # as in Multicall3's `(bool success, bytes returnData)[]`

@@ -46,7 +46,8 @@ async def review_deployed_forwarders(
     source: EvmChain, network: NetworkConfig, workflow: Workflow, creator: Address | None
 ) -> list[Finding]:
     """Return an error for each forwarder that would reject its phase. Raises ChainError only for the source chain."""
-    findings, destinations = [], {other.chain_id: other for other in network.chains}
+    findings = []
+    destinations = {other.chain_id: other for other in network.chains}
     for phase in workflow.phases:
         for consumer in consumers_of(phase):
             if consumer.chain_id is not None and not (
@@ -86,10 +87,13 @@ class _Review:
 
     async def find_problems(self) -> AsyncIterator[str]:
         """Yield a message for each fault. A contract that is not deployed yet is reported elsewhere."""
-        chain, address, is_watch = self.chain, self.consumer.account, self.phase.value_type is ACTION
+        chain = self.chain
+        address = self.consumer.account
+        is_watch = self.phase.value_type is ACTION
         if not await chain.has_code(address):
             return
-        kind, entry = await identify_consumer(chain, address), self._find_entry()
+        kind = await identify_consumer(chain, address)
+        entry = self._find_entry()
         wanted = ConsumerKind.STREAM_FORWARDER if is_watch else ConsumerKind.RESULT_FORWARDER
         if not (is_watch or entry or (kind and kind.is_forwarder)):
             return
@@ -121,10 +125,12 @@ class _Review:
 
     async def find_early_expiry(self) -> str:
         """Return a message if a forwarder's own limit would end calls that their phase means to be valid."""
-        settings, address = self.phase.settings, self.consumer.account
+        settings = self.phase.settings
+        address = self.consumer.account
         if self.phase.value_type not in (CALL, CALLS):
             return ""
-        contract, lifetime_s = load_contract(ConsumerKind.RESULT_FORWARDER), settings.calls_expire_s
+        contract = load_contract(ConsumerKind.RESULT_FORWARDER)
+        lifetime_s = settings.calls_expire_s
         limit_s = await self.chain.view_or_none(contract, address, "maxResultAge")
         if not limit_s or (lifetime_s != OWED and limit_s >= max(settings.timeout_s, lifetime_s or 0)):
             return ""
@@ -139,7 +145,8 @@ class _Review:
         """Return a message if a forwarder of an earlier release would count a token's false as a success."""
         if not returns_calls(self.phase):
             return ""
-        entry, address = self._find_entry(), self.consumer.account
+        entry = self._find_entry()
+        address = self.consumer.account
         returned = (function for call in returned_calls(self.phase) for function in call.functions)
         signatures = {
             function.signature for function in (listed_functions(entry.calls) if entry else returned)
@@ -159,7 +166,8 @@ class _Review:
             yield f"serves the creator {creator}"
         if await self._view(kind, "workflowNameHash") != keccak(self.workflow.name.encode()):
             yield f"serves another workflow than {self.workflow.name!r}"
-        actual, wanted = await self._view(kind, "phaseIndex"), self._find_sharing_phases()
+        actual = await self._view(kind, "phaseIndex")
+        wanted = self._find_sharing_phases()
         if (served := decode_phases(actual)) != wanted:
             needed = f"{phase.name!r} is" if len(wanted) == 1 else "the workflow needs"
             yield f"serves phase {' and '.join(map(str, served))}, but {needed} phase {' and '.join(map(str, wanted))}"
@@ -174,7 +182,8 @@ class _Review:
             elif is_earlier and self.phase.settings.calls_expire_s is not None:
                 yield "is of release 0.8.0, and would reject every call of a phase with `calls_expire`"
             return  # The state machine verifies a result, and the policy limits the quorum.
-        avs, number = await self._view(kind, "avs"), await self._view(kind, "operatorSetId")
+        avs = await self._view(kind, "avs")
+        number = await self._view(kind, "operatorSetId")
         if number != phase.operator_set_id or (phase.options.avs or avs) != avs:
             yield f"accepts only operator set {OperatorSetId(avs, number)}, not set {phase.operator_set_id}"
         if (threshold := await self._view(kind, "threshold")) > phase.consensus_threshold:

@@ -22,7 +22,8 @@ class Exposure:
 
     def describe(self) -> str:
         """Return the amount and its reason in sentences."""
-        subject, balance = "By an upgrade, the AVS's owner could take", format_wei(self.balance)
+        subject = "By an upgrade, the AVS's owner could take"
+        balance = format_wei(self.balance)
         locks = "and what running executions have locked"
         if self.per_day < self.balance:
             return (

@@ -174,7 +174,8 @@ class Forecast:
         if budget < self.least_budget:
             return 0
         # The last action needs only its start to pass, but the watcher's next start must pass too.
-        actions, events = max(0, budget - self.idle_day - self.headroom) // self.action, self.events_per_day
+        actions = max(0, budget - self.idle_day - self.headroom) // self.action
+        events = self.events_per_day
         return min(actions, events) if self.acts_only_on_events and events is not None else actions
 
     def days(self, balance: int, actions_per_day: float = 0) -> int | None:

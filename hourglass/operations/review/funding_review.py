@@ -26,7 +26,8 @@ from hourglass.operations.review.network_checks import read_absences_gas
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.schedules.runway import estimate_days
 
-BUDGET_RULE, DEPOSIT_RULE = "low_budget", "low_deposit"
+BUDGET_RULE = "low_budget"
+DEPOSIT_RULE = "low_deposit"
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +133,8 @@ class FundingReview:
     @property
     def advised_per_day(self) -> int:
         """The advised value of `funding.per_day`."""
-        outlook, share = self.forecast, self.gas_share
+        outlook = self.forecast
+        share = self.gas_share
         if not share:
             return outlook.advised_budget
         return round_up(
@@ -146,7 +148,8 @@ class FundingReview:
 
     @property
     def _forwarders(self) -> Iterator[ActionReview]:
-        outlook, gas = self.forecast, self.gas
+        outlook = self.forecast
+        gas = self.gas
         for chain_id, costs in outlook.forwarders.items():
             if chain_id is not None:
                 yield ActionReview(costs, chain_id)
@@ -163,7 +166,8 @@ class FundingReview:
         """The days for which the gas deposit pays for heartbeats, if it keeps a reserve for one feed."""
         if self.gas is None or not self.forecast.feed_idle_day:
             return None
-        deposit, reserve = self.gas.deposit, self.gas.reserve
+        deposit = self.gas.deposit
+        reserve = self.gas.reserve
         spendable = deposit - (default_reserve_wei(deposit // 2, 1) if reserve is None else reserve)
         return int(estimate_days(spendable, self.forecast.feed_idle_day) or 0)
 
@@ -216,7 +220,8 @@ class FundingReview:
                 f"The account's other services take ≈ {format_wei(outlook.others_day)} a day from the balance."
             )
         if self.balance is not None:
-            idle, acting = outlook.days(self.balance), outlook.days(self.balance, 1)
+            idle = outlook.days(self.balance)
+            acting = outlook.days(self.balance, 1)
             spans = (
                 [] if idle is None else [f"{format_count(idle, 'day')}{' if idle' if outlook.action else ''}"]
             )
@@ -286,7 +291,8 @@ class FundingReview:
 
     def as_json(self) -> dict[str, Any]:
         """Return the forecast for JSON output. Amounts are decimal strings in wei."""
-        outlook, balance = self.forecast, self.balance
+        outlook = self.forecast
+        balance = self.balance
         return {
             "base fee": str(outlook.base_fee_wei),
             "idle day": str(outlook.idle_day),
@@ -307,7 +313,8 @@ class FundingReview:
 
 async def forecast_on_network(vault: AtCostVault, services: Sequence[Service]) -> Forecast:
     """Forecast services at the chain's current prices. Raises ChainError."""
-    fees, storage = await vault.chain.fees(), await read_storage_prices_or_default(vault.chain.rpc)
+    fees = await vault.chain.fees()
+    storage = await read_storage_prices_or_default(vault.chain.rpc)
     tariff = Tariff.at_cost(await vault.terms(), storage)
     absences_gas = await read_absences_gas(vault.chain, *(service.definition for service in services))
     return forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, absences_gas)

@@ -111,8 +111,10 @@ class PlannedRegistration:
 
     async def review(self) -> RegistrationReview:
         """Check operator sets, approvers, timeouts and roles, and simulate the registration. Raises ChainError."""
-        sets, phases = await operator_sets_of(self.chain, self.definition), self.definition.phases
-        known, causes = {}, []
+        sets = await operator_sets_of(self.chain, self.definition)
+        phases = self.definition.phases
+        known = {}
+        causes = []
         for operator_set in dict.fromkeys(sets):
             try:
                 known[operator_set] = await operator_set_state(self.chain, operator_set)
@@ -133,7 +135,8 @@ class PlannedRegistration:
         findings += await check_timeouts(self.chain, self.definition, self.confirmations)
         findings += await check_skips(self.chain, self.definition)
         prices = await read_storage_prices_or_default(self.chain.rpc)
-        vault, costs = await FeeVault.find(self.chain), Costs()
+        vault = await FeeVault.find(self.chain)
+        costs = Costs()
         if self.creator is None:
             text = "The registering account is unknown: set `key` in the network file, or use --creator."
             findings.append(Finding(Severity.WARNING, "no_creator", text))
@@ -148,11 +151,14 @@ class PlannedRegistration:
         settles = costs.prices is not None and costs.prices.execute > 0
         gas = []
         for index, phase_set in enumerate(sets):
-            starts, table = sum(index in phase.dependencies for phase in phases), known[phase_set].table
+            starts = sum(index in phase.dependencies for phase in phases)
+            table = known[phase_set].table
             ecdsa_signers = len(table.operators) if isinstance(table, EcdsaOperatorTable) else 0
             gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
         tariff = Tariff(prices, has_vault=False) if vault is None else None
-        at_cost, gas_fees, account = await AtCostVault.current(self.chain), None, None
+        at_cost = await AtCostVault.current(self.chain)
+        gas_fees = None
+        account = None
         if (quoted := costs.prices) is not None:
             tariff = quoted.tariff
         if at_cost is not None:
@@ -172,14 +178,16 @@ class PlannedRegistration:
         """
         if (role := await self._check_creator_role(creator)).severity is Severity.ERROR:
             return role
-        vault, prices = await FeeVault.find(self.chain), await read_storage_prices_or_default(self.chain.rpc)
+        vault = await FeeVault.find(self.chain)
+        prices = await read_storage_prices_or_default(self.chain.rpc)
         errors, costs = await _Simulation(self, creator, vault, prices).run()
         if costs.register_gas is not None:
             return next((error for error in errors if error.rule == GAS_RULE), None)
         return next((error for error in errors if error.rule not in (PAUSE_RULE, FUNDS_RULE)), None)
 
     async def _check_creator_role(self, creator: Address) -> Finding:
-        machine, address = self.chain.machine, self.chain.state_machine
+        machine = self.chain.machine
+        address = self.chain.state_machine
         (role,) = await self.chain.view(machine, address, "WORKFLOW_CREATOR_ROLE")
         (has_role,) = await self.chain.view(machine, address, "hasRole", role, str(creator))
         if has_role:
@@ -210,7 +218,8 @@ async def read_absences_gas(chain: EvmChain, *definitions: WorkflowDefinition) -
 
     An AVS's own verifier charges every action for all absent operators, so a third of them count.
     """
-    view, gas = partial(chain.view, load_contract("OperatorTable")), ABSENCE_GAS
+    view = partial(chain.view, load_contract("OperatorTable"))
+    gas = ABSENCE_GAS
     for workflow in definitions:
         for phase, operator_set in zip(workflow.phases, await operator_sets_of(chain, workflow), strict=True):
             if sends_calls(phase):
@@ -239,17 +248,22 @@ class _Simulation:
 
     async def run(self) -> tuple[tuple[Finding, ...], Costs]:
         """Run the simulation, and return error findings and estimated costs. Raises ChainError."""
-        chain, workflow = self.registration.chain, await self._next_workflow_id()
+        chain = self.registration.chain
+        workflow = await self._next_workflow_id()
         try:
             prices = await self._read_prices(workflow)
         except RevertedError as error:
             return (_revert_finding("The fee vault's price", error),), Costs()
-        register_wei, execute_wei, approval_calls = 0, 0, tuple[Call, ...]()
+        register_wei = 0
+        execute_wei = 0
+        approval_calls = tuple[Call, ...]()
         lacks_start_fee = False
         if self.vault is not None and prices is not None:
-            total, currency = prices.register + prices.execute, prices.currency
+            total = prices.register + prices.execute
+            currency = prices.currency
             if currency.token is None:
-                register_wei, execute_wei = prices.register, prices.execute
+                register_wei = prices.register
+                execute_wei = prices.execute
             else:
                 approval_calls = await build_approval_calls(
                     chain, currency.token, self.creator, self.vault.address, total
@@ -266,7 +280,8 @@ class _Simulation:
                 return (Finding(Severity.ERROR, FUNDS_RULE, text),), Costs(prices=prices)
         register = RegisterWorkflow(self.registration.definition, self.registration.triggers, register_wei)
         execute = ExecuteWorkflow(workflow, EMPTY_PAYLOAD, execute_wei)
-        hashes, consumers = await self._hash_only_calls(workflow), self._consumer_calls(workflow)
+        hashes = await self._hash_only_calls(workflow)
+        consumers = self._consumer_calls(workflow)
         calls = (*approval_calls, register, *hashes, *consumers, execute)
         outcomes = None if lacks_start_fee else await simulate(chain, calls, self.creator)
         if outcomes is None:
@@ -308,7 +323,8 @@ class _Simulation:
         )
 
     async def _next_workflow_id(self) -> WorkflowId:
-        chain, name = self.registration.chain, self.registration.definition.name
+        chain = self.registration.chain
+        name = self.registration.definition.name
         latest = await chain.latest_workflow(self.creator, name)
         version = 1 if latest is None else latest.version + 1
         return workflow_id(chain.chain_id, chain.state_machine, self.creator, name, version)

@@ -72,14 +72,17 @@ class _Review:
 
     def check_bundle(self, workflow: Workflow, imported: Collection[str]) -> list[Workflow]:
         """Build the project's bundle, and return its workflows."""
-        folder, config, workflows = self.project.folder, self.project.config, [workflow]
+        folder = self.project.folder
+        config = self.project.config
+        workflows = [workflow]
         # Without the default file, a project serves only the workflows that a command names.
         needs_release = config.model_fields_set & {"release", "feeds", "funding"}
         if needs_release or "workflows" in config.model_fields_set or (folder / config.workflows[0]).exists():
             # Operators may run local files, which need no bundle. A new project with a policy is bound for a release.
             is_released = needs_release or (config.policies and not self.deployed)
             with self.attempt():
-                before, workflows = set(sys.modules), load_workflows(folder)
+                before = set(sys.modules)
+                workflows = load_workflows(folder)
                 modules = (sys.modules.keys() - before).union(imported if workflow in workflows else ())
                 with self.attempt(Severity.ERROR if is_released else Severity.WARNING):
                     bundle = prepare_release(folder)[0]
@@ -92,7 +95,8 @@ class _Review:
         project = self.project
         for name, policy in project.config.policies.items():
             with self.attempt(Severity.WARNING if name in self.deployed else Severity.ERROR):
-                guarded, outlined = project.policy(name).workflow, project.outlines.loaded
+                guarded = project.policy(name).workflow
+                outlined = project.outlines.loaded
                 for definition in (
                     *map(Workflow.compile, workflows),
                     *(outline.definition for outline in outlined),
@@ -106,7 +110,9 @@ class _Review:
 
     def check_contracts(self, section: Mapping[str, ContractSpec]) -> None:
         """Build the creation code of a section's compiled contracts."""
-        project, config, entries = self.project, self.project.config, set[str]()
+        project = self.project
+        config = self.project.config
+        entries = set[str]()
         for name, spec in section.items():
             if is_forwarder(spec) or not awaits_compiler(project.folder, contract_name(spec)):
                 entries.add(name)

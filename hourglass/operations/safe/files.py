@@ -89,7 +89,9 @@ async def write_batches(
     affect the other chains' files. Raises ConfigError if a file cannot be written.
     """
     simulation.close()
-    safe, batches, failure = simulation.safe, list[SimulatedBatch](), None
+    safe = simulation.safe
+    batches = list[SimulatedBatch]()
+    failure = None
     for chain in simulation.chains.values():
         try:
             batches += await progress.during("Verifying the batch", chain.verify())
@@ -147,7 +149,8 @@ def write_batch(batch: SimulatedBatch, safe: Address, file: Path) -> SafeBatch:
             "the parts in order. Each part is atomic, but the whole is not."
         )
     description = "\n".join([*(call.description for call in batch.calls), *caveats])
-    calldata_file, plain = file.with_suffix(".txt"), _plain_text(batch, safe, caveats)
+    calldata_file = file.with_suffix(".txt")
+    plain = _plain_text(batch, safe, caveats)
     name = _display_name(batch, safe, len(caveats), calldata_file)
     contents = builder_file(batch.chain_id, safe, batch.calls, name, description, int(time.time()))
     try:

@@ -115,7 +115,8 @@ class Fork:
         from hourglass.chain.endpoints.http import open_rpc  # importing the client must not load aiohttp
 
         # Endpoints keep a block's state only briefly, so the block is chosen after anvil's first installation.
-        command, prices = await anvil_command(chain_id), await _measure_prices(real)
+        command = await anvil_command(chain_id)
+        prices = await _measure_prices(real)
         usable = prices or STANDARD_PRICES
         block = int(await real.request("eth_blockNumber"), 16)
         header = await _control(real, "eth_getBlockByNumber", hex(block), False)

@@ -47,9 +47,11 @@ class SafeSender(ReportingSender):
 
     async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:
         """Return the call's simulated receipt. Raises RevertedError, ChainError or ConfigError."""
-        chain, safe = self.chain, self.account.address
+        chain = self.chain
+        safe = self.account.address
         assert isinstance(chain, EvmChain)
-        wei, data = call_value_wei(call), encode_calldata(chain.machine, call)
+        wei = call_value_wei(call)
+        data = encode_calldata(chain.machine, call)
         if wei and (balance := await chain.balance(safe)) < wei:
             raise ConfigError(
                 Reason.INSUFFICIENT_FUNDS,

@@ -96,7 +96,8 @@ class SimulatedChain:
             for first, end in stages
             for calls in split_into_batches(self.calls[first:end], self.fork.gas_cap)
         ]
-        batches, logs = [], []
+        batches = []
+        logs = []
         for number, (calls, instructions) in enumerate(parts, 1):
             try:
                 mined = await self._execute_despite_guard(calls, guard)
@@ -158,7 +159,8 @@ class SimulatedChain:
         return caveats
 
     async def _execute_as_owners(self, calls: Sequence[SafeCall]) -> MinedCall:
-        rpc, safe = self.fork.rpc, self.safe
+        rpc = self.fork.rpc
+        safe = self.safe
         fields = transaction_fields(calls, await self._multi_send() if len(calls) > 1 else ZERO_ADDRESS)
         owners = (await _view(rpc, safe, "getOwners"))[: await _view(rpc, safe, "getThreshold")]
         nonce = await _view(rpc, safe, "nonce")

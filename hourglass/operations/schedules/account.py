@@ -45,7 +45,8 @@ async def find_abandoned(schedules: EvmSchedules, owner: Address) -> list[Schedu
 
     Finds only contracts that were deployed with CREATE2. Raises ChainError.
     """
-    chain, overviews = schedules.chain, list[ScheduleOverview]()
+    chain = schedules.chain
+    overviews = list[ScheduleOverview]()
     for address in (await find_earlier_deployments(chain, "Schedules", str(chain.state_machine))).values():
         if address != schedules.address:
             overviews += await list_schedules(EvmSchedules(chain, address))

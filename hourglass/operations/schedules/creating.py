@@ -239,7 +239,8 @@ class ScheduleCreator:
         created: Sequence[CreatedSchedule],
     ) -> None:
         """Sponsor the schedules and the creator's deliveries, and report the forecast."""
-        account, definition = self.account, workflow.definition
+        account = self.account
+        definition = workflow.definition
         spenders = [schedule.address for schedule in created]
         deliveries = await open_deliveries(account.chain, account.network.chain)
         if deliveries is not None and self.creator == account.address:
@@ -278,7 +279,8 @@ class ScheduleCreator:
 
     async def fit_limits(self, workflow: RegisteredWorkflow, timing: Schedule | None) -> SpendingLimits:
         """Return one schedule's limits, with a default that covers a busy day. `timing` is None for events."""
-        chain, initiator = self.account.chain, self.account.address
+        chain = self.account.chain
+        initiator = self.account.address
         if timing is None and self.limits.per_day_wei == NO_DAILY_LIMIT:
             return replace(self.limits, per_day_wei=await read_event_limit(chain, workflow.definition))
         is_monitor = timing is not None and any(map(alarm_plan_of, workflow.definition.phases))
@@ -327,8 +329,10 @@ class ScheduleCreator:
     async def _plan_schedules(
         self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]
     ) -> list[_PlannedSchedule]:
-        schedules, now = self.account.schedules, (await self.account.chain.head()).timestamp
-        planned, terms = [], (self.creator, self.workflow)
+        schedules = self.account.schedules
+        now = (await self.account.chain.head()).timestamp
+        planned = []
+        terms = (self.creator, self.workflow)
         for schedule in starts.times:
             limits = self.initial_limits or replace(self.limits, runs=schedule.runs)
             call = build_create_call(schedules.address, *terms, schedule, limits, now, self.deposit_wei)
@@ -395,7 +399,8 @@ class ScheduleCreator:
         return False
 
     async def _create(self, planned: _PlannedSchedule, mark: ScheduleMark) -> CreatedSchedule:
-        schedules, address = self.account.schedules, planned.existing
+        schedules = self.account.schedules
+        address = planned.existing
         for note in planned.notes:
             self.account.progress.note(note)
         if address is None:
@@ -420,8 +425,10 @@ class ScheduleCreator:
 
         Raises ConfigError if the account cannot pay the deposits.
         """
-        chain, payer = self.account.chain, self.account.address
-        total, balance = len(new) * self.deposit_wei, await chain.balance(payer)
+        chain = self.account.chain
+        payer = self.account.address
+        total = len(new) * self.deposit_wei
+        balance = await chain.balance(payer)
         if len(new) > 1 and total:
             self.account.progress.note(
                 f"{len(new)} schedules get {format_ether(self.deposit_wei)} each: {format_ether(total)}."

@@ -95,7 +95,8 @@ async def find_fee_token(chain: EvmChain) -> Address | None:
 
 async def explain_missing_tokens(vault: FeeVault, account: Address, fee: Price) -> str:
     """Return why a schedule or a renewal account cannot pay a fee in a token, or "". Its refunds count too."""
-    chain, token = vault.chain, fee.token
+    chain = vault.chain
+    token = fee.token
     if token is None:
         return ""
     if await balance_of(chain, token, account) + await vault.credit(token, account) >= fee.amount:
@@ -106,7 +107,8 @@ async def explain_missing_tokens(vault: FeeVault, account: Address, fee: Price) 
 
 async def find_token_shortfall(account: ScheduleAccount, overview: ScheduleOverview) -> str:
     """Return a warning if a schedule lacks the tokens for its workflow's fee, or ""."""
-    chain, address = account.chain, overview.schedule
+    chain = account.chain
+    address = overview.schedule
     if (vault := await FeeVault.find(chain)) is None:
         return ""
     if (workflow := await chain.latest_workflow(overview.creator, overview.workflow)) is None:
@@ -146,7 +148,8 @@ async def warn_about_used_limit(account: ScheduleAccount, address: Address) -> N
     if await account.schedules.owner_of(address) == address:
         return  # A renewal account takes deposits too.
     overview = await account.schedules.get_overview(address)
-    usage, start_wei = overview.usage, overview.start_wei
+    usage = overview.usage
+    start_wei = overview.start_wei
     if overview.sponsor is not None:
         if overview.obstacle:
             account.progress.warn(
@@ -183,9 +186,11 @@ def funding_warnings(
             return f"To raise the limit, set `funding.schedules.{setting}` in {PROJECT}."
         return f"To raise the limit, use `hourglass schedule limit --{setting.replace('_', '-')}`."
 
-    per_day_wei, start_cost = limits.per_day_wei, format_ether(start_wei)
+    per_day_wei = limits.per_day_wei
+    start_cost = format_ether(start_wei)
     if gas_price_wei > limits.max_gas_price_wei:
-        current, limit = format_gwei(gas_price_wei, 3), format_gwei(limits.max_gas_price_wei)
+        current = format_gwei(gas_price_wei, 3)
+        limit = format_gwei(limits.max_gas_price_wei)
         yield (
             f"The schedule starts nothing while gas costs {current}: it pays at most {limit}. "
             f"{remedy('max_gas_price')}"

@@ -50,7 +50,8 @@ async def read_schedule_history(schedules: EvmSchedules, schedule: Address) -> S
     chain = schedules.chain
     topics = load_contract("Schedules").event_topic("ScheduleCreated"), schedule.rjust(WORD_BYTES, b"\0")
     read = partial(chain.logs_matching, schedules.address, topics)
-    first, last = await chain.start_block(), (await chain.head()).number
+    first = await chain.start_block()
+    last = (await chain.head()).number
     async for _, logs in search_in_ranges(read, first, last, newest_first=True):
         for creation in logs:
             changes = await _read_logs(chain, schedule, "LimitsSet", creation.block)

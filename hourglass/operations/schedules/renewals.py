@@ -144,7 +144,8 @@ async def can_reject_tables(chain: EvmChain, network: NetworkConfig) -> bool:
 
 async def explain_missing_cover(reader: Reader, creator: Address, definition: WorkflowDefinition) -> str:
     """Return why a replacement of the workflow's streams would fail, or "" if it works or is never needed."""
-    chain, network = reader.chain, reader.network
+    chain = reader.chain
+    network = reader.network
     if not any(phase.is_stream for phase in definition.phases) or not await can_reject_tables(chain, network):
         return ""
     gap = f"If a chain disables or skips the operator table of {definition.name}, no replacement starts"
@@ -196,7 +197,9 @@ async def _explain_shortfall(
     chain: EvmChain, account: RenewalAccount, workflow: RegisteredWorkflow | None
 ) -> str:
     """Return why the account could not pay for a renewal at today's prices, or ""."""
-    fees, vault, limits = await chain.fees(), await FeeVault.find(chain), account.limits
+    fees = await chain.fees()
+    vault = await FeeVault.find(chain)
+    limits = account.limits
     if fees.price_wei > limits.max_gas_price_wei:
         limit = format_gwei(limits.max_gas_price_wei)
         return f"pays at most {limit} for gas. Raise --max-gas-price with `hourglass schedule renewals`"

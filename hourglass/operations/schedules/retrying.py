@@ -53,14 +53,13 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     chain = account.chain
     executions = await find_executions(chain, execution_id, account.progress)
     failed = executions[-1]
-    schedule, label = failed.initiator, f"0x{failed.execution_id.hex()}"
+    schedule = failed.initiator
+    label = f"0x{failed.execution_id.hex()}"
     version = await fetch_execution_workflow(chain, failed.execution_id)
     latest = await chain.latest_workflow(version.creator, version.definition.name) or version
     has_results = bool(await completed_phases(chain, failed))
-    deliveries, reports = (
-        await open_deliveries(chain, account.network.chain),
-        await open_reports(chain, account.network.chain),
-    )
+    deliveries = await open_deliveries(chain, account.network.chain)
+    reports = await open_reports(chain, account.network.chain)
     objections = Objections(
         chain, EvmInitiators(chain, deliveries, account.schedules, reports), may_cancel=True
     )
@@ -91,7 +90,8 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
 
 def describe_plan(plan: ResumePlan, now: int) -> Iterator[str]:
     """Yield a heading, and a line for each phase that says what the retry does with it."""
-    definition, ruled_out = plan.workflow.definition, plan.list_ruled_out()
+    definition = plan.workflow.definition
+    ruled_out = plan.list_ruled_out()
     yield f"The retry runs version {plan.workflow.version} of {definition.name!r}:"
     for index, phase in enumerate(definition.phases):
         if index in definition.fallbacks:
@@ -129,7 +129,8 @@ async def find_executions(
     if (claimed := decode_event_payload(execution.payload)) is None:
         return [execution]
     # Anyone can start a retry's payload, so the search starts at the event.
-    event, since = (await trace_retries(chain, claimed))[0], await _search_start(chain, execution)
+    event = (await trace_retries(chain, claimed))[0]
+    since = await _search_start(chain, execution)
     initiator = None, None, [execution.initiator.rjust(WORD_BYTES, b"\0")]
     logs = events_since(chain, since, "WorkflowExecutionStarted", initiator, progress)
     latest = {
@@ -137,7 +138,8 @@ async def find_executions(
         async for logged in logs
         if isinstance(logged.event, WorkflowExecutionStarted)
     }
-    executions, payload = list[ExecutionView](), encode_event_payload(event)
+    executions = list[ExecutionView]()
+    payload = encode_event_payload(event)
     while payload in latest and (successor := await chain.execution(latest.pop(payload))):
         executions.append(successor)
         if successor.status is ExecutionStatus.RUNNING or not await completed_phases(chain, successor):
@@ -164,8 +166,10 @@ async def judge_retry(
 
     `earlier` are the event's executions with results. Raises ConfigError if the schedule cannot start the event again.
     """
-    chain, schedule = account.chain, failed.initiator
-    name, claimed = latest.definition.name, decode_event_payload(failed.payload)
+    chain = account.chain
+    schedule = failed.initiator
+    name = latest.definition.name
+    claimed = decode_event_payload(failed.payload)
     event, retried = (None, []) if claimed is None else await trace_retries(chain, claimed)
     root = retried[-1] if retried else failed
     command = f"hourglass workflow execute {name} --input 0x{root.payload.hex()}"

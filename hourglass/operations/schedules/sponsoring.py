@@ -56,7 +56,8 @@ async def lacks_allowance(vault: AtCostVault, owner: Address, spender: Address) 
 
 async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool:
     """Return True if the vault has ever emitted this event, which tells a limit of zero from none."""
-    first, last = await vault.chain.start_block(), (await vault.chain.head()).number
+    first = await vault.chain.start_block()
+    last = (await vault.chain.head()).number
     return bool([entry async for entry in vault.events(event, first, last, *indexed)])
 
 
@@ -78,7 +79,8 @@ async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> in
 
     A limit that the creator has set with `hourglass fees allow` stays, even a limit of zero. Raises ChainError.
     """
-    chain, address = payer.chain, payer.network.chain.deliveries
+    chain = payer.chain
+    address = payer.network.chain.deliveries
     # A gas deposit pays for a stream's updates.
     has_results = any(not definition.phases[index].is_stream for index in definition.consumers)
     if address is None or not has_results or (vault := await AtCostVault.current(chain)) is None:
@@ -101,7 +103,8 @@ async def explain_unpaid_deliveries(payer: Payer, deliveries: Address) -> str:
     """Return a warning if the creator's balance would pay for no delivery, or "". Raises ChainError."""
     if (vault := await AtCostVault.current(payer.chain)) is None:
         return ""
-    account, allowance = await vault.account(payer.address), await vault.allowance(payer.address, deliveries)
+    account = await vault.account(payer.address)
+    allowance = await vault.allowance(payer.address, deliveries)
     has_limit = account.budget or (allowance is not None and allowance.per_day)
     if account.balance and has_limit:
         return ""

@@ -62,7 +62,8 @@ class ServiceAlerts:
         """Update the alerts. The first verdicts fire at once, because nothing shows how long they have held."""
         unknown = []
         for health in verdicts:
-            gaps, known = _gaps_of(health), self._known.get(health.name)
+            gaps = _gaps_of(health)
+            known = self._known.get(health.name)
             unknown += [replace(health, problems=gaps)] if gaps else []
             # A gap through which the earlier problem was visible does not hide it now.
             if known is None or health.state.rank <= known.state.rank or set(gaps) <= set(_gaps_of(known)):
@@ -84,7 +85,8 @@ class ServiceAlerts:
             self._evaluate(unreadable, unknown, time)
 
     def _evaluate(self, group: AlertGroup, affected: Sequence[ServiceHealth], time: float) -> None:
-        family, causes = GaugeMetricFamily(METRIC, "", labels=["service"]), {}
+        family = GaugeMetricFamily(METRIC, "", labels=["service"])
+        causes = {}
         for health in affected:
             problem = health.problems[0]
             family.add_metric([health.name], 1)

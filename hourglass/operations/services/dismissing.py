@@ -111,7 +111,8 @@ class DismissalPlan(NamedTuple):
 
 async def plan_for_execution(payer: Payer, execution_id: ExecutionId) -> DismissalPlan:
     """Plan the dismissal of an execution's event. Raises ConfigError or ChainError."""
-    version, label = await fetch_execution_workflow(payer.chain, execution_id), f"0x{execution_id.hex()}"
+    version = await fetch_execution_workflow(payer.chain, execution_id)
+    label = f"0x{execution_id.hex()}"
     if version.creator != payer.address:
         raise invalid_config_error(
             f"Only {version.creator}, the workflow's creator, can dismiss its events. Use its key, or --safe."
@@ -243,7 +244,8 @@ def _find(dismissals: dict[TriggerLog, Dismissal], name: EventName, reading: Acc
         raise invalid_config_error(
             f"{subject} has events at the log indices {indices}. Name one as --event 0x{name.transaction.hex()}:INDEX."
         )
-    outcome, history = matches[0].event.outcome, matches[0].history
+    outcome = matches[0].event.outcome
+    history = matches[0].history
     # Operators cannot see an execution by hand, so only a dismissal keeps a schedule from repeating its work.
     may_repeat = not history.is_dismissed and any(execution.is_manual for execution in history.executions)
     if outcome in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED) and not may_repeat:

@@ -68,7 +68,8 @@ def declare_service(definition: WorkflowDefinition, triggers: int) -> DeclaredSe
 
 def list_declared_services(folder: Path, network: NetworkConfig) -> list[DeclaredService]:
     """Return the project's workflows. Their files are executed. Raises ConfigError or DefinitionError."""
-    project, services = load_project(folder), []
+    project = load_project(folder)
+    services = []
     every_chain = (network.chain.chain_id, *(config.chain_id for config in network.chains))
     names = {*project.contracts, *project.destination_contracts}
     contracts = frozenset(

@@ -275,7 +275,8 @@ class MemoryBus:
     def _store(
         self, stream: _Stream, subject: str, data: bytes, traceparent: str | None, ttl_s: int | None
     ) -> None:
-        hub, faults = self.hub, self.hub.faults
+        hub = self.hub
+        faults = self.hub.faults
         message = stream.spec.name, subject, data, traceparent, ttl_s
         if hub.random.random() < faults.drop:
             return
@@ -347,7 +348,8 @@ class MemoryBus:
                 stored_stream = self.hub.streams[stream]
                 consumer = stored_stream.durables.setdefault(durable, _DurableConsumer(subjects, loop.time()))
                 waiting = len(stored_stream.messages) - consumer.next
-                consumer.subjects, consumer.notes = only(waiting) or subjects, notes
+                consumer.subjects = only(waiting) or subjects
+                consumer.notes = notes
                 consumer.listeners.add(subscription)
                 while len(arriving) < MAX_IN_FLIGHT and (
                     delivery := self._next_delivery(stored_stream, durable, consumer, connected_at)
@@ -367,7 +369,8 @@ class MemoryBus:
         now = asyncio.get_running_loop().time()
         position = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
         while position is None and consumer.next < len(stream.messages):
-            candidate, consumer.next = consumer.next, consumer.next + 1
+            candidate = consumer.next
+            consumer.next = consumer.next + 1
             if stream.messages[candidate].is_available(consumer.subjects):
                 position = candidate
         if position is None:

@@ -67,7 +67,8 @@ def build_action_stream(
     others: Sequence[Phase[Any]],
 ) -> Phase[Any]:
     """Complete the phase of a `watch`, given the workflow's chains and earlier phases. Raises DefinitionError."""
-    where, forwarder = f"phase {base.name!r}", forwarder_of(base)
+    where = f"phase {base.name!r}"
+    forwarder = forwarder_of(base)
     if not base.settings.threshold:
         raise DefinitionError(
             f'{where}: with the threshold "none", one operator could make any listed call: set "66.67%".'
@@ -126,7 +127,8 @@ async def complete_value(phase: Phase[Any], context: Context, value: object) -> 
         return value
     if not (calls := as_calls(value)):
         return Action()
-    forwarder, reader = forwarder_of(phase), context.chain
+    forwarder = forwarder_of(phase)
+    reader = context.chain
     if forwarder.chain_id is not None:
         # A contract often has the same address on both chains, so the handler may have read the wrong one.
         if calls[0].chain_id != forwarder.chain_id:

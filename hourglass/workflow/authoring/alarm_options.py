@@ -48,7 +48,8 @@ def parse_max_backoff(given: Duration | None, where: str) -> int:
 
 def check_alarm_stream(phase: Phase[Any], reducer: Reducer[Any]) -> None:
     """Raise DefinitionError if the phase's options do not suit a stream with `until`."""
-    where, settings = f"phase {phase.name!r}", phase.settings
+    where = f"phase {phase.name!r}"
+    settings = phase.settings
     if phase.decimals is not None:
         raise DefinitionError(
             f"{where}: a stream with `until` updates no feed: remove `decimals`, and return an int."

@@ -212,7 +212,8 @@ class BranchPhases(ConditionalPhases):
                     "of this workflow."
                 )
         if reads_at is not None:
-            timeout, common = timeout or EARLY_TIMEOUT, {"attempts": EARLY_ATTEMPTS, **common}
+            timeout = timeout or EARLY_TIMEOUT
+            common = {"attempts": EARLY_ATTEMPTS, **common}
         if timeout is None and (
             isinstance(given, NonEmptyResult) or (leaves and not any(map(is_awaited, leaves)))
         ):

@@ -24,7 +24,8 @@ from hourglass.workflow.conditions.trigger_rules import compares_watched_value
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.streams.alarms import Found
 
-UPPER_BOUNDS, LOWER_BOUNDS = (Comparison.LESS, Comparison.AT_MOST), (Comparison.GREATER, Comparison.AT_LEAST)
+UPPER_BOUNDS = (Comparison.LESS, Comparison.AT_MOST)
+LOWER_BOUNDS = (Comparison.GREATER, Comparison.AT_LEAST)
 
 
 def is_uint256(phase: Phase[Any]) -> bool:

@@ -114,12 +114,11 @@ def compile_workflow(
 def _compile_phase(phase: Phase[Any], phases: Sequence[Phase[Any]], rules: Rules) -> PhaseDefinition:
     settings = phase.settings
     if isinstance(settings.on_failure, str) and settings.on_failure in POLICIES:
-        policy, fallback = POLICIES[settings.on_failure], NO_FALLBACK
+        policy = POLICIES[settings.on_failure]
+        fallback = NO_FALLBACK
     else:
-        policy, fallback = (
-            FailurePolicy.FALLBACK,
-            _resolve_phase_index(phase, "on_failure", settings.on_failure, phases),
-        )
+        policy = FailurePolicy.FALLBACK
+        fallback = _resolve_phase_index(phase, "on_failure", settings.on_failure, phases)
     if settings.attempts < 1:
         raise DefinitionError(
             f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."

@@ -147,7 +147,8 @@ class ConditionalPhases(PhaseGraph):
         base_phase = self._build_phase(
             PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common
         )
-        where, mode = f"phase {base_phase.name!r}", MODES.get(options.triggered_by)
+        where = f"phase {base_phase.name!r}"
+        mode = MODES.get(options.triggered_by)
         if mode is None:
             raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
         if options.watch is not None:

@@ -227,7 +227,8 @@ class ContinuousPhases(PhaseGraph):
                 common,
                 allows_keys=keeps_latest,
             )
-            where, is_keyed = f"phase {base_phase.name!r}", base_phase.value_type is KEYED
+            where = f"phase {base_phase.name!r}"
+            is_keyed = base_phase.value_type is KEYED
             if keep not in KEEP_MODES:
                 raise DefinitionError(f'{where}: `keep` is "all" or "latest".')
             _check_until_options(until, max_backoff, deliver_when, where)
@@ -373,7 +374,8 @@ def _check_until_options(until: object, max_backoff: object, deliver_when: objec
 
 
 def _check_stream(phase: Phase[Any], deliver_when: UpdateRule | None) -> None:
-    where, settings = f"phase {phase.name!r}", phase.settings
+    where = f"phase {phase.name!r}"
+    settings = phase.settings
     if settings.after:
         raise DefinitionError(
             f'{where}: a phase with keep="latest" can\'t wait for others, because its proofs commit only to the '

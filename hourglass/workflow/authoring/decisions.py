@@ -64,7 +64,8 @@ def build_test(branch: Phase[Any], function: When, earlier: Phases, rules: Rules
         return holds
 
     if isinstance(function, NonEmptyResult):
-        required, checked = list_names(earlier[function.phase_index :][:1]), tuple[str, ...]()
+        required = list_names(earlier[function.phase_index :][:1])
+        checked = tuple[str, ...]()
     else:
         test.__wrapped__ = function  # type: ignore[attr-defined]  # Reviews and errors then show the author's code.
         required, checked = map(list_names, Reach.of(function).split_phases(earlier))

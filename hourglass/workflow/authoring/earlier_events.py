@@ -39,7 +39,8 @@ def with_earlier_events(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
 
 def find_rival_wait(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
     """Return a phase before this one, or a fallback of such a phase, that may wait for the same log."""
-    own, ancestors = awaited_events(phase), list_ancestors(phase, phases)
+    own = awaited_events(phase)
+    ancestors = list_ancestors(phase, phases)
 
     def shares_log(other: Phase[Any]) -> bool:
         return any(event.overlaps(rival) for rival in awaited_events(other) for event in own)

@@ -65,7 +65,8 @@ def _find_polling(phase: Phase[Any], _requirements: Requirements) -> Iterator[st
 
 def _find_short_circuits(phase: Phase[Any], requirements: Requirements) -> Iterator[str]:
     """Find a phase whose skip stops the function, although Python might not have needed its result."""
-    stated, outcomes = phase._stated, requirements.outcomes
+    stated = phase._stated
+    outcomes = requirements.outcomes
     named = requirements.indices((*stated.required, *stated.checked))
     function = phase._stated.test or _find_function(phase)
     if function is None or phase.settings.run_if_skipped:
@@ -99,7 +100,8 @@ def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iter
     """Find two branches that the phase needs together, although a function may never let both run."""
     if phase._branch is None or phase.settings.run_if_skipped:
         return
-    outcomes, phases = requirements.outcomes, requirements.phases
+    outcomes = requirements.outcomes
+    phases = requirements.phases
     needed = dict.fromkeys(need.gate for need in requirements.gates_of(phase) if need.gate is not None)
     for first, second in combinations(needed, 2):
         if outcomes.exclude_each_other(first, second):
@@ -110,11 +112,10 @@ def _find_ambiguous_joins(phase: Phase[Any], requirements: Requirements) -> Iter
                 "starts one of them by whether the other has a result, so they may exclude each other. To run after "
                 "either, add `run_if_skipped=True`, or write the later branch as `otherwise(…)`."
             )
-        own, theirs = set(outcomes.ancestors([first])), set(outcomes.ancestors([second]))
-        left, right = (
-            _list_tests(first, own - theirs, requirements),
-            _list_tests(second, theirs - own, requirements),
-        )
+        own = set(outcomes.ancestors([first]))
+        theirs = set(outcomes.ancestors([second]))
+        left = _list_tests(first, own - theirs, requirements)
+        right = _list_tests(second, theirs - own, requirements)
         for subject in sorted(left.keys() & right.keys()):
             if left[subject] or right[subject]:
                 yield (
@@ -140,7 +141,9 @@ def _may_stand_in(earlier: PhaseIndex, later: PhaseIndex, requirements: Requirem
 
 def _list_tests(index: PhaseIndex, among: set[PhaseIndex], requirements: Requirements) -> dict[str, bool]:
     """Return the results and inputs that decide whether this phase runs, each with whether code tests it."""
-    outcomes, phases, tests = requirements.outcomes, requirements.phases, dict[str, bool]()
+    outcomes = requirements.outcomes
+    phases = requirements.phases
+    tests = dict[str, bool]()
     for phase in (phases[other] for other in among):
         if phase._branch is None or not outcomes.is_taken(index).implies(outcomes.is_taken(phase.index)):
             continue

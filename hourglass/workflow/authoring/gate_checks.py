@@ -100,7 +100,8 @@ def find_faults(phases: Phases, rules: Rules) -> Iterator[Fault]:
 
 def _find_unmet_requirements(phase: Phase[Any], requirements: Requirements, rules: Rules) -> Iterator[Fault]:
     """Check the phase's condition again, now that every dependency and fallback is defined."""
-    phases, outcomes = requirements.phases, requirements.outcomes
+    phases = requirements.phases
+    outcomes = requirements.outcomes
     if phase._branch is None and not follows_guarded_phase(phase, phases, rules):
         return
     possible = outcomes.reaches(requirements.indices(phase.settings.after))
@@ -142,7 +143,8 @@ def _find_undecided_arms(phase: Phase[Any], requirements: Requirements) -> Itera
     branch = phase._branch.previous if phase._branch else None
     if branch is None or not branch._stated.is_three_valued or branch.settings.run_if_skipped:
         return
-    outcomes, test = requirements.outcomes, branch._stated.condition or Always()
+    outcomes = requirements.outcomes
+    test = branch._stated.condition or Always()
     tested = sorted(set.union(*tested_phases([test])))
     unknown = outcomes.reaches(requirements.indices(branch.settings.after))
     unknown &= all_hold(need.holds for need in requirements.shared_by_arms(branch))
@@ -200,7 +202,9 @@ def _find_escapes(phase: Phase[Any], requirements: Requirements, action: str) ->
 
 def ignored_gates(phase: Phase[Any], requirements: Requirements) -> list[Phase[Any]]:
     """Return the direct and indirect dependencies whose skip nothing on the way to the phase provides for."""
-    phases, outcomes, entered = requirements.phases, requirements.outcomes, set[Phase[Any]]()
+    phases = requirements.phases
+    outcomes = requirements.outcomes
+    entered = set[Phase[Any]]()
 
     @cache
     def ignored_by(current: Phase[Any]) -> frozenset[tuple[PhaseIndex, Formula]]:
@@ -230,7 +234,8 @@ def ignored_gates(phase: Phase[Any], requirements: Requirements) -> list[Phase[A
 
 
 def _list_stated_names(phase: Phase[Any]) -> list[str]:
-    previous, stated = phase._branch.previous if phase._branch else None, phase._stated
+    previous = phase._branch.previous if phase._branch else None
+    stated = phase._stated
     return [
         *stated.after,
         *stated.required,

@@ -153,15 +153,18 @@ def _means_the_same(kept: Phase[Any], placed: Phases, earlier: Phases) -> bool:
 def _place(
     phase: Phase[Any], earlier: Phases, is_guarded: bool, rules: Rules, must_run: bool = True
 ) -> list[Phase[Any]]:
-    requirements, needs = Requirements(earlier), list[Requirement]()
+    requirements = Requirements(earlier)
+    needs = list[Requirement]()
     if is_guarded:
         phase = replace(phase, _branch=phase._branch or Branch())
     if is_guarded and can_be_skipped(phase):
         phase, needs = _with_implied_dependencies(phase, earlier), list(requirements.of(phase))
     elif phase._stated.condition is None:
         return [phase]  # `check_gates` refuses it, unless nothing before it can be skipped.
-    outcomes, dependencies = requirements.outcomes, requirements.indices(phase.settings.after)
-    possible, known = outcomes.reaches(dependencies), phase._stated.condition or Always()
+    outcomes = requirements.outcomes
+    dependencies = requirements.indices(phase.settings.after)
+    possible = outcomes.reaches(dependencies)
+    known = phase._stated.condition or Always()
     if phase.when is not None and is_guarded and can_be_skipped(phase):
         # With these terms, the state machine need not wait for the deadline to skip the phase.
         needs += map(requirements.of_test, decided_terms(known))

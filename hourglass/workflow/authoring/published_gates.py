@@ -52,7 +52,8 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     follows_branch = any(other._branch for other in listed) and not phase.settings.run_if_skipped
     if len(earlier) >= MAX_PHASES or not (phase._branch or (follows_branch and _can_be_skipped(phase))):
         return phase
-    branch, conditions = phase._branch or Branch(), [_condition_for_exclusion(other) for other in earlier]
+    branch = phase._branch or Branch()
+    conditions = [_condition_for_exclusion(other) for other in earlier]
     whole = [*branch.path, *conjuncts(stored_condition(phase))]
     tested, negated = tested_phases(whole)
     read, compared = results_used_by(phase, earlier)
@@ -144,7 +145,8 @@ def _ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
             return frozenset()
         entered.add(current)
         terms = [*conjuncts(stored_condition(current)), *_terms_in_code(current)]
-        negated, awaited = tested_phases(terms)[1], current._branch.awaited if current._branch else ()
+        negated = tested_phases(terms)[1]
+        awaited = current._branch.awaited if current._branch else ()
         # A false condition stops the later phases only by a skip, or by failing the execution.
         is_barrier = current is phase or current.skip_if_unmet or current.settings.on_failure == "fail"
         handled = _handled_phases(terms, phases, conditions) if is_barrier else set()
@@ -187,7 +189,8 @@ def _handled_phases(
 def check_gates(phases: Phases) -> None:
     """Raise DefinitionError if a phase would deliver after a skipped branch, or wait or fail because of one."""
     for phase in phases if any(phase._branch for phase in phases) else ():
-        settings, listed = phase.settings, resolve_phases(phase.settings.after, phases)
+        settings = phase.settings
+        listed = resolve_phases(phase.settings.after, phases)
         if settings.consumer or settings.remote_consumers:
             check_follows_gates(phase, phases, "deliver its result")
         branch = next((other for other in listed if other._branch), None)

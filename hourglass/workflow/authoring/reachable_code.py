@@ -58,7 +58,9 @@ class Reach:
     @classmethod
     def of(cls, function: object) -> "Reach":
         """Return the reach of a function, a method or a `partial`. That of another kind of callable is empty."""
-        functions, uses, seen = list[FunctionType](), list[Use](), set[tuple[int, str | None]]()
+        functions = list[FunctionType]()
+        uses = list[Use]()
+        seen = set[tuple[int, str | None]]()
         pending = [Use(function, HELD, None)]
         has_choice = False
         for use in pending:  # the list grows

@@ -67,7 +67,8 @@ def is_waiting_branch(phase: Phase[Any]) -> bool:
 
 def known_condition(phase: Phase[Any]) -> Condition | None:
     """Return the phase's whole condition, including a part that the definition cannot store."""
-    stored, own = phase._gate or stored_condition(phase), phase._stated.condition
+    stored = phase._gate or stored_condition(phase)
+    own = phase._stated.condition
     return stored if stored is None or own is None or phase.when is None else with_computed(stored, own)
 
 
@@ -155,7 +156,8 @@ class Requirements:
                 ends_unmet = join_any(part for part in _list_refutations(previous) if part != NEVER)
                 yield self.of_test(ends_unmet)
                 return
-            refuted, needed = opposite(test), set.union(*tested_phases([test]))
+            refuted = opposite(test)
+            needed = set.union(*tested_phases([test]))
             # A function that has failed decides nothing, with any rules and options.
             is_function = any(
                 other._stated.test is not None for other in self.phases if other.index in needed
@@ -175,11 +177,13 @@ class Requirements:
 
     def needs_of_listed(self, phase: Phase[Any]) -> Iterator[Requirement]:
         """Yield what the phase needs from the phases in its `after` and in its condition."""
-        stated, outcomes = phase._stated, self.outcomes
+        stated = phase._stated
+        outcomes = self.outcomes
         tested, negated = tested_phases([stated.condition])
         # A false test stops a phase that cannot be skipped only by failing it.
         left_to_condition = tested if can_be_skipped(phase) else set()
-        insisted, is_met = self.indices(stated.insisted), outcomes.may_hold(stated.condition)
+        insisted = self.indices(stated.insisted)
+        is_met = outcomes.may_hold(stated.condition)
         is_met_on_chain = all_hold(map(self.enforced.must_hold, decided_terms(stated.condition)))
         for gate in self.indices(stated.after):
             need = self._is_not_skipped(gate, phase)

@@ -45,7 +45,8 @@ def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:
     """Return the phase's tolerance, or None if it has no reducer."""
     if phase.reducer is None:
         return None
-    tolerance, threshold = _result_tolerance(phase, phase.reducer), phase.settings.threshold
+    tolerance = _result_tolerance(phase, phase.reducer)
+    threshold = phase.settings.threshold
     tolerance = replace(tolerance, halting_bps=_halting_bps(phase, phase.reducer))
     if phase.value_type is KEYED and threshold:
         return _for_keys(tolerance, phase.tolerance, threshold)
@@ -106,13 +107,16 @@ def _with_own_observations(
 def _describe_stops(reducer: Reducer[Any], threshold: BasisPoints) -> str:
     """Describe the stake that decides `has_stop_majority`, or that leaves a tick without a quorum."""
     quorum = Fraction(threshold, ALL_BPS)
-    causes, prevents = format_percent(quorum / 2), format_percent(min(quorum / 2, 1 - quorum))
+    causes = format_percent(quorum / 2)
+    prevents = format_percent(min(quorum / 2, 1 - quorum))
     caveat = "" if reducer is stake_weighted_median else ", or any stake that makes the reducer fail"
     return f"Causing an early stop takes {causes} of all stake, and preventing one {prevents}{caveat}."
 
 
 def _result_tolerance(phase: Phase[Any], reducer: Reducer[Any]) -> StakeTolerance:
-    name, tolerance, threshold = reducer.name, reducer.tolerance, phase.settings.threshold
+    name = reducer.name
+    tolerance = reducer.tolerance
+    threshold = phase.settings.threshold
     quorum = format_percent(Fraction(threshold, ALL_BPS))
     if not PLANS[phase.phase_type].observes:
         text = (

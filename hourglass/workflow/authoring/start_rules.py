@@ -159,10 +159,8 @@ class AutomaticStarts:
             workflow.on_event(token, "Transfer(address,address,uint256)", at_least=10**6)
             ```
         """
-        wanted, address = (
-            build_event_filter(event, topic_filters),
-            parse_source_address(emitter, "an event's emitter"),
-        )
+        wanted = build_event_filter(event, topic_filters)
+        address = parse_source_address(emitter, "an event's emitter")
         event_filter = ChainEvent(address, to_stored_filter(wanted.topics), doubt=wanted.doubt)
         if at_least:
             _check_amount(wanted.event, len(wanted.topics) - 1, at_least)

@@ -40,7 +40,8 @@ def compile_tolerance(
     option: ToleranceOption | None, phase: Phase[Any], reducer: Reducer[Any]
 ) -> ValueTolerance | None:
     """Return the phase's tolerance, or None if the option is not set. Raises DefinitionError."""
-    where, layout = f"phase {phase.name!r}", phase.value_type.shape
+    where = f"phase {phase.name!r}"
+    layout = phase.value_type.shape
     if reducer.name.startswith(TOLERANCE_PREFIX):
         raise DefinitionError(f"{where}: a reducer's name can't begin with {TOLERANCE_PREFIX!r}.")
     if option is None:

@@ -419,10 +419,8 @@ def chain_event(
         )
         ```
     """
-    wanted, contract = (
-        build_event_filter(event, topic_filters),
-        parse_source_address(emitter, "an event's emitter"),
-    )
+    wanted = build_event_filter(event, topic_filters)
+    contract = parse_source_address(emitter, "an event's emitter")
     topics = tuple(topic or ANY_TOPIC for topic in wanted.topics)
     zeros = tuple(position for position, topic in enumerate(wanted.topics) if topic == ANY_TOPIC)
     if where is not None:

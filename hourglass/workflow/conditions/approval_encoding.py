@@ -70,7 +70,8 @@ def normalize_signature(approval: bytes) -> bytes:
     """
     if len(approval) not in (2 * WORD_BYTES, SIGNATURE_BYTES):
         return approval
-    r, s = approval[:WORD_BYTES], int.from_bytes(approval[WORD_BYTES : 2 * WORD_BYTES], "big")
+    r = approval[:WORD_BYTES]
+    s = int.from_bytes(approval[WORD_BYTES : 2 * WORD_BYTES], "big")
     if len(approval) == SIGNATURE_BYTES:
         parity = with_standard_v(approval)[-1] - V_OFFSET
     else:
@@ -78,5 +79,6 @@ def normalize_signature(approval: bytes) -> bytes:
     if parity not in (0, 1) or s >= CURVE_ORDER:
         return approval
     if s > CURVE_ORDER // 2:
-        parity, s = 1 - parity, CURVE_ORDER - s
+        parity = 1 - parity
+        s = CURVE_ORDER - s
     return r + s.to_bytes(WORD_BYTES, "big") + bytes([V_OFFSET + parity])

@@ -45,7 +45,9 @@ def _build_untyped_filter(event: EventSignature, filters: Sequence[Any]) -> Even
 
     Published workflows must still load and keep their topics, so a mismatch is only a doubt.
     """
-    parameters, topics, doubt = event.filterable, [], ""
+    parameters = event.filterable
+    topics = []
+    doubt = ""
     for index, value in enumerate(filters):
         parameter = parameters[index] if index < len(parameters) and event.has_known_indexing else None
         topics.append(topic := None if value is None else _encode(parameter, value))

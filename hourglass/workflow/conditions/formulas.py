@@ -60,7 +60,8 @@ class Formula:
 
     def find_point(self) -> dict[Variable, int]:
         """Return values at which the formula holds. It must not be FALSE."""
-        point, node = {}, self
+        point = {}
+        node = self
         while node.branches:
             intervals = zip((node.variable.low, *node.bounds), node.branches, strict=True)
             point[node.variable], following = next(
@@ -71,7 +72,8 @@ class Formula:
 
     def walk(self) -> Iterator["Formula"]:
         """Yield each choice in the formula once."""
-        pending, seen = [self], {TRUE, FALSE}
+        pending = [self]
+        seen = {TRUE, FALSE}
         while pending:
             if (node := pending.pop()) not in seen:
                 seen.add(node)
@@ -80,13 +82,15 @@ class Formula:
 
 
 _LAST = Variable(2**32, "")
-FALSE, TRUE = Formula(_LAST, (), (), 0.0), Formula(_LAST, (), (), 1.0)
+FALSE = Formula(_LAST, (), (), 0.0)
+TRUE = Formula(_LAST, (), (), 1.0)
 _nodes = WeakValueDictionary[tuple[Variable, tuple[int, ...], tuple[Formula, ...]], Formula]()
 
 
 def within(variable: Variable, low: int, high: int) -> Formula:
     """Return the formula that the variable is from `low` to `high`."""
-    low, high = max(low, variable.low), min(high, variable.high)
+    low = max(low, variable.low)
+    high = min(high, variable.high)
     if low > high:
         return FALSE
     intervals = [(variable.low, FALSE)] * (low > variable.low) + [(low, TRUE)]

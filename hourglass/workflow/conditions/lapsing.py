@@ -103,7 +103,8 @@ class WindowTerms:
             case AllOf(parts) | AnyOf(parts):
                 until = max(map(self._open_until, parts))
             case _:
-                least_s, came_at = least_wait_s(condition, self.lifetimes), self.came_at.get(condition, inf)
+                least_s = least_wait_s(condition, self.lifetimes)
+                came_at = self.came_at.get(condition, inf)
                 until = min(came_at, self.started_at + least_s)
                 if least_s == inf and isinstance(condition, ResultDelivered):
                     until += self.timeout_s  # The other parts may be an answer to the call.

@@ -129,7 +129,8 @@ class Outcomes:
 
     def runs(self, index: PhaseIndex) -> Formula:
         """Return the formula that the phase's own handler may run. A fallback needs its primary's failure."""
-        step, primary = self.steps[index], self._primaries.get(index)
+        step = self.steps[index]
+        primary = self._primaries.get(index)
         starts = self.reaches(step.dependencies)
         while primary is not None:
             # Any phase that starts can miss its deadline, but a skipped one starts no fallback.
@@ -184,13 +185,15 @@ class Outcomes:
                 return undecided
 
     def _compare(self, test: ResultCompare) -> Formula:
-        step, value = self.steps[test.phase_index], test.value
+        step = self.steps[test.phase_index]
+        value = test.value
         if step.returns is not None or step.awaits is not None:
             is_true = self._comes_to_hold(test.phase_index, step.returns or step.awaits)
             cases = (~is_true, 0), (is_true, 1)
             return any_holds(case for case, result in cases if test.comparison.evaluate(result, value))
         variable = Variable(test.phase_index, VALUE, *step.values)
-        below, above = (MIN_VALUE, value - 1), (value + 1, MAX_VALUE)
+        below = (MIN_VALUE, value - 1)
+        above = (value + 1, MAX_VALUE)
         ranges = {
             Comparison.EQUAL: [(value, value)],
             Comparison.NOT_EQUAL: [below, above],
@@ -225,15 +228,19 @@ class Outcomes:
         # A wait that ends without a result looks the same on-chain, whether or not its condition came to hold.
         wait_ends = ~is_decided & self.may_hold(step.condition) & within(Variable(index, "wait ends"), 1, 1)
         if step.wait is not None:
-            is_decided, wait_ends = self._starts_handler(index), FALSE
+            is_decided = self._starts_handler(index)
+            wait_ends = FALSE
         # Only a triggered wait can start its fallback.
         can_fall_back = step.awaits_source and step.on_failure is FailurePolicy.FALLBACK
         has_value = is_decided & succeeds | (wait_ends & succeeds if can_fall_back else wait_ends)
         if step.is_placeholder_if_unmet:
-            is_stored, is_skipped, fails = succeeds, ~is_decided, ~succeeds
+            is_stored = succeeds
+            is_skipped = ~is_decided
+            fails = ~succeeds
         else:
             is_skipped = ~is_decided & ~wait_ends if step.is_skippable else FALSE
-            is_stored, fails = has_value, ~has_value & ~is_skipped
+            is_stored = has_value
+            fails = ~has_value & ~is_skipped
         if step.wait is WaitForm.PLACEHOLDER:
             is_stored = self.may_hold(step.condition)
         if step.on_failure is not FailurePolicy.FALLBACK:

@@ -115,7 +115,8 @@ def _find_clauses(wanted: Formula, possible: Formula, tests: Tests) -> Clauses |
 
 def _cover(wanted: Formula, tests: list[Formula]) -> list[Formula] | None:
     """Return a few of the tests, of which one holds wherever `wanted` does."""
-    chosen, left = list[Formula](), wanted
+    chosen = list[Formula]()
+    left = wanted
     while left is not FALSE:
         if not (useful := [test for test in tests if left & test is not FALSE]):
             return None

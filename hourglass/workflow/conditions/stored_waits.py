@@ -23,10 +23,12 @@ WAIT_MARKER, WAIT_HEADER = b"\xffwait=", struct.Struct(">BIH")
 """Starts a wait. Its form, its window and the length of its condition follow, and then the condition."""
 PRECEDES_EFFECT = 0x80
 """A flag in the byte of the form."""
-AFTER_WAIT_MARKER, AFTER_WAIT_FIELDS = b"\xffafter_wait=", struct.Struct(">BH?")
+AFTER_WAIT_MARKER = b"\xffafter_wait="
+AFTER_WAIT_FIELDS = struct.Struct(">BH?")
 CACHE_SIZE = 1_024
 
-_ZEROS, _COUNTED_ZEROS = re.compile(rb"\0{1,255}"), re.compile(rb"\0(.)", re.DOTALL)
+_ZEROS = re.compile(rb"\0{1,255}")
+_COUNTED_ZEROS = re.compile(rb"\0(.)", re.DOTALL)
 
 
 class WaitForm(IntEnum):

@@ -314,10 +314,8 @@ class ResultDelivered(HasNoTruthValue):
     def from_event(cls, event: ChainEvent) -> "ResultDelivered | None":
         """Return the delivery condition that an event filter represents, or None for an ordinary event filter."""
         numbers = [int.from_bytes(topic, "big") for topic in event.topics[2:]]
-        phase, chain_id = (
-            numbers[0] - PHASE_TOPIC_OFFSET if numbers else -1,
-            numbers[1] if len(numbers) > 1 else None,
-        )
+        phase = numbers[0] - PHASE_TOPIC_OFFSET if numbers else -1
+        chain_id = numbers[1] if len(numbers) > 1 else None
         if not 0 <= phase <= UINT32_MAX or (chain_id is not None and not 0 < chain_id <= UINT64_MAX):
             return None
         delivery = cls(PhaseIndex(phase), None if chain_id is None else ChainId(chain_id))

@@ -161,11 +161,14 @@ def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> byt
                 raise TriggerError("a definition can't hold a view call: use it only in a phase's `when`.")
             return abi.encode(ENVELOPE_ABI, [CALL_TYPE, abi.encode(CALL_ABI, [contract, calldata])])
         case AllOf(conditions):
-            kind, params = TriggerConditionType.ALL, _encode_children(conditions, budget, depth)
+            kind = TriggerConditionType.ALL
+            params = _encode_children(conditions, budget, depth)
         case AnyOf(conditions):
-            kind, params = TriggerConditionType.ANY, _encode_children(conditions, budget, depth)
+            kind = TriggerConditionType.ANY
+            params = _encode_children(conditions, budget, depth)
         case Not(child):
-            kind, params = TriggerConditionType.NOT, _encode(child, budget, depth + 1)
+            kind = TriggerConditionType.NOT
+            params = _encode(child, budget, depth + 1)
         case other:
             leaf = other.event if isinstance(other, ResultDelivered | HasResult | DynamicCondition) else other
             if isinstance(leaf, FilteredEvent):

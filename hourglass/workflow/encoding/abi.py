@@ -148,10 +148,13 @@ class _BudgetedData(bytes):
 
 
 def _tuple_type(parts: tuple[AbiType, ...]) -> AbiType:
-    name, size = f"({','.join(part.name for part in parts)})", sum(part.size for part in parts)
-    count, encoders = len(parts), [(part.max_unsigned, part.encode) for part in parts]
+    name = f"({','.join(part.name for part in parts)})"
+    size = sum(part.size for part in parts)
+    count = len(parts)
+    encoders = [(part.max_unsigned, part.encode) for part in parts]
     dynamic = [index for index, part in enumerate(parts) if part.is_dynamic]
-    layout, unused = _compile_struct([part.layout for part in parts]), 0
+    layout = _compile_struct([part.layout for part in parts])
+    unused = 0
     for part in parts:
         unused = unused << 8 * part.size | part.padding_mask
     decoders = [
@@ -188,13 +191,12 @@ def _tuple_type(parts: tuple[AbiType, ...]) -> AbiType:
 
 
 def _array_type(item: AbiType, length: int | None) -> AbiType:
-    name, is_dynamic = f"{item.name}[{length or ''}]", length is None or item.is_dynamic
-    highest, encoder, decoder, layout = (
-        item.max_unsigned,
-        item.encode,
-        item.decode,
-        _compile_struct([item.layout]),
-    )
+    name = f"{item.name}[{length or ''}]"
+    is_dynamic = length is None or item.is_dynamic
+    highest = item.max_unsigned
+    encoder = item.encode
+    decoder = item.decode
+    layout = _compile_struct([item.layout])
 
     def encode(values: Any) -> bytes:
         _require_items(name, values, length)
@@ -209,7 +211,8 @@ def _array_type(item: AbiType, length: int | None) -> AbiType:
     def decode(data: Any, offset: int = 0) -> tuple[Any, ...]:
         count = length
         if count is None:
-            count, offset = int.from_bytes(data[offset : offset + WORD]), offset + WORD
+            count = int.from_bytes(data[offset : offset + WORD])
+            offset = offset + WORD
         size = count * item.size
         if is_dynamic:
             data.consume(offset + size, size)
@@ -284,7 +287,9 @@ def _elementary_type(name: str) -> AbiType:
 
 
 def _integer_type(base_name: str, bits: int) -> AbiType:
-    name, is_signed, size = f"{base_name}{bits}", base_name == "int", bits // 8
+    name = f"{base_name}{bits}"
+    is_signed = base_name == "int"
+    size = bits // 8
     lowest, highest = (-(1 << bits - 1), (1 << bits - 1) - 1) if is_signed else (0, (1 << bits) - 1)
 
     def encode(value: Any) -> bytes:
@@ -314,7 +319,8 @@ def _integer_type(base_name: str, bits: int) -> AbiType:
 
 
 def _fixed_bytes_type(size: int) -> AbiType:
-    name, padding = f"bytes{size}", bytes(WORD - size)
+    name = f"bytes{size}"
+    padding = bytes(WORD - size)
 
     def encode(value: Any) -> bytes:
         raw = value if type(value) is bytes else _coerce_bytes(name, value)

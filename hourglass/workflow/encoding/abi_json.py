@@ -89,7 +89,8 @@ def _load_json(text: str) -> object:
 def read_entry(entry: Mapping[str, Any]) -> Iterator[Declaration]:
     """Yield the declaration in one entry of ABI JSON, if it has one. Raises ValueError."""
     # Early versions of the ABI specification let a function omit its type.
-    kind, name = entry.get("type", "function" if "inputs" in entry else None), entry.get("name")
+    kind = entry.get("type", "function" if "inputs" in entry else None)
+    name = entry.get("name")
     if kind in ("constructor", "fallback", "receive"):
         return
     if kind not in ("function", "event", "error") or not name:

@@ -239,7 +239,8 @@ class EventSignature:
         if not topics or topics[0] != self.topic:
             raise ValueError(f"{self.signature!r} is not the signature of this event")
         count = len(topics) - 1
-        types, indexed = [parameter.type for parameter in self.arguments], self._indexing(count)
+        types = [parameter.type for parameter in self.arguments]
+        indexed = self._indexing(count)
         if not self.is_marked and "address" in types[count:] and set(types[:count]) - {"address"}:
             raise ValueError(
                 f"the log has {count} indexed arguments, but the signature {self.signature} does not say which: "
@@ -327,7 +328,8 @@ def ambiguity_error(signatures: Sequence[str]) -> ValueError:
 
 def describe_revert(data: bytes, errors: Iterable[FunctionSignature] = ()) -> str:
     """Describe revert data for an error message: a revert string, a panic, one of the custom `errors`, or raw bytes."""
-    text, panic = parse_function_signature("Error(string)"), parse_function_signature("Panic(uint256)")
+    text = parse_function_signature("Error(string)")
+    panic = parse_function_signature("Panic(uint256)")
     for error in (text, panic, *errors):
         if not data.startswith(error.selector):
             continue

@@ -50,7 +50,8 @@ def _as_number(value: object) -> int | None:
 
 def _by_value(compare: Callable[[Any, Any], bool]) -> Callable[[Any, object], bool]:
     def method(self: Any, other: object) -> bool:
-        own, others = address_bytes(self), address_bytes(other)
+        own = address_bytes(self)
+        others = address_bytes(other)
         if own is not None and others is not None:
             return compare(own, others)
         if (

@@ -71,7 +71,8 @@ class Call(Unread):
     ) -> None:
         """Create a call. A contract object supplies its chain and errors. Raises ValueError for an invalid value."""
         if isinstance(to, Contract):
-            chain_id, errors = chain_of(to, chain_id), errors or to._abi.errors
+            chain_id = chain_of(to, chain_id)
+            errors = errors or to._abi.errors
         assign = object.__setattr__
         check_not_unread(to)
         assign(self, "to", author_address(to))
@@ -154,7 +155,9 @@ class Contract(ComparesAsAddress, HasAddress):
     __iter__ = None
 
     def __init__(self, address: Address | str, abi: ContractAbi, chain_id: int | None = None) -> None:
-        self.address, self._abi, self._chain_id = address_text(address), abi, chain_id
+        self.address = address_text(address)
+        self._abi = abi
+        self._chain_id = chain_id
         self._members: dict[str, ContractFunction | EventSignature] = {}
 
     def __getitem__(self, key: str) -> Any:
@@ -217,7 +220,8 @@ class ContractFunction(Unread, Overloads):
 
     def __call__(self, /, *arguments: Any, **named: Any) -> Call:
         """Encode a call. Raises ValueError unless the arguments fit exactly one overload."""
-        fitting, problems = [], []
+        fitting = []
+        problems = []
         for function in self.functions:
             try:
                 fitting.append((function, function.encode_calldata(bind_call(function, arguments, named))))

@@ -62,9 +62,11 @@ class ContractAbi:
 
     def find(self, key: str) -> Overloads | EventSignature:
         """Return the functions or the event with a name or a signature. Raises ValueError if none is usable."""
-        name, signature = key, None
+        name = key
+        signature = None
         if "(" in key and len(parsed := read_declarations(key)) == 1:
-            name, signature = parsed[0].name, parsed[0].signature
+            name = parsed[0].name
+            signature = parsed[0].signature
         elif keyword.iskeyword(key.removesuffix("_")) and key not in (*self.functions, *self.events):
             name = key.removesuffix("_")
         functions = [func for func in self.functions.get(name, ()) if signature in (None, func.signature)]

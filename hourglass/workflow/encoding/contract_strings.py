@@ -6,7 +6,8 @@ result, message and log, so no other code needs to know about them.
 
 import re
 
-ESCAPE_BASE, SURROGATE_BASE = 0x10_FE00, 0xDC00
+ESCAPE_BASE = 0x10_FE00
+SURROGATE_BASE = 0xDC00
 ESCAPES = re.compile("[\U0010fe80-\U0010feff]")
 HIGH_BYTES = range(0x80, 0x100)
 TO_SURROGATES = {ESCAPE_BASE + byte: SURROGATE_BASE + byte for byte in HIGH_BYTES}

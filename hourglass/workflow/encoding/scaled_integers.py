@@ -40,12 +40,18 @@ class ScaledInteger(int, metaclass=PassesAsBuiltin):
         return scaled
 
     __hash__ = int.__hash__
-    __eq__, __ne__ = _checked("__eq__"), _checked("__ne__")
-    __lt__, __le__ = _checked("__lt__"), _checked("__le__")
-    __gt__, __ge__ = _checked("__gt__"), _checked("__ge__")
-    __add__, __sub__ = _checked("__add__", True), _checked("__sub__", True)
-    __radd__, __rsub__ = _checked("__radd__", True), _checked("__rsub__", True)
-    __abs__, __neg__ = _checked("__abs__", True), _checked("__neg__", True)
+    __eq__ = _checked("__eq__")
+    __ne__ = _checked("__ne__")
+    __lt__ = _checked("__lt__")
+    __le__ = _checked("__le__")
+    __gt__ = _checked("__gt__")
+    __ge__ = _checked("__ge__")
+    __add__ = _checked("__add__", True)
+    __sub__ = _checked("__sub__", True)
+    __radd__ = _checked("__radd__", True)
+    __rsub__ = _checked("__rsub__", True)
+    __abs__ = _checked("__abs__", True)
+    __neg__ = _checked("__neg__", True)
 
 
 def is_plain_integer(value: object) -> TypeGuard[int]:

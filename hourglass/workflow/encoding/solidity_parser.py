@@ -108,7 +108,8 @@ class TypeTable:
         """Return the getter that Solidity generates for a public variable."""
         written = variable.type
         indices = [Variable(TypeName("uint256"))] * len(written.lengths)
-        inputs, values = self.resolve([*written.keys, *indices], scope), [Variable(TypeName(written.base))]
+        inputs = self.resolve([*written.keys, *indices], scope)
+        values = [Variable(TypeName(written.base))]
         if isinstance(written.base, str) and elementary_type(written.base) is None:
             key = self._find(written.base, scope)
             if key in self._types and isinstance(members := self._types[key].base, tuple):
@@ -154,7 +155,8 @@ class TypeTable:
         if scope in self._lineages and visible.bit_count() == 1:
             return self._owners[visible.bit_length() - 1], short
         # Only a cycle or a redeclared type, which no compiler accepts, makes this search visit any base.
-        scopes, seen = [scope] if visible else [], {scope}
+        scopes = [scope] if visible else []
+        seen = {scope}
         for candidate in scopes:
             if (candidate, short) in self._types:
                 return candidate, short
@@ -174,7 +176,8 @@ def parse_solidity(text: str) -> list[Declaration | str]:
     while parser.tokens.peek():
         parser.parse_item("")
     parser.types.index_inheritance()
-    declarations, bases = [resolve() for resolve in parser.items], parser.types.bases
+    declarations = [resolve() for resolve in parser.items]
+    bases = parser.types.bases
     has_imports = "import" in parser.leading_words
     if has_imports and any(entry.unknown for entry in declarations):
         parser.types.require_qualified_names()
@@ -210,7 +213,8 @@ class _Parser:
 
     def parse_item(self, scope: str) -> None:
         tokens = self.tokens
-        word, is_call = tokens.peek(), tokens.peek(1) == "("
+        word = tokens.peek()
+        is_call = tokens.peek(1) == "("
         self.leading_words.add(word)
         if tokens.accept(";"):
             return
@@ -252,7 +256,8 @@ class _Parser:
     def _parse_contract(self) -> None:
         tokens = self.tokens
         tokens.accept("abstract")
-        keyword, name = tokens.take(), tokens.name()
+        keyword = tokens.take()
+        name = tokens.name()
         self.library = name if keyword == "library" else None
         self.types.define("", name, TypeName("address"))
         bases = self.types.bases.setdefault(name, [])
@@ -269,7 +274,8 @@ class _Parser:
 
     def _parse_type_definition(self, scope: str) -> None:
         tokens = self.tokens
-        keyword, name = tokens.take(), tokens.name()
+        keyword = tokens.take()
+        name = tokens.name()
         if keyword == "type":
             tokens.expect("is")
             self.types.define(scope, name, self.parse_type(0))
@@ -289,7 +295,8 @@ class _Parser:
 
     def _parse_callable(self, scope: str, kind: Kind | None, is_kept: bool = True) -> None:
         tokens = self.tokens
-        name, inputs = tokens.name(), self._parse_parameters(0)
+        name = tokens.name()
+        inputs = self._parse_parameters(0)
         outputs = self._parse_parameters(0) if tokens.peek() == "(" else None
         attributes: set[str] = set()
         while self._is_at_attribute(scope, kind):
@@ -322,8 +329,10 @@ class _Parser:
         return kind == "function" and (bool(scope) or not tokens.is_at_line_start())
 
     def _parse_state_variable(self, scope: str) -> None:
-        tokens, start = self.tokens, self.tokens.position
-        written, attributes = self.parse_type(0), set()
+        tokens = self.tokens
+        start = self.tokens.position
+        written = self.parse_type(0)
+        attributes = set()
         while tokens.peek() in VARIABLE_ATTRIBUTES:
             attributes.add(tokens.take())
             if tokens.peek() == "(":
@@ -348,7 +357,9 @@ class _Parser:
         return tuple(parameters)
 
     def _parse_parameter(self, depth: int) -> Variable:
-        tokens, written, is_indexed = self.tokens, self.parse_type(depth), False
+        tokens = self.tokens
+        written = self.parse_type(depth)
+        is_indexed = False
         while tokens.peek() in PARAMETER_ATTRIBUTES:
             is_indexed |= tokens.take() == "indexed"
         return Variable(written, tokens.take() if tokens.is_at_name() else "", is_indexed)
@@ -368,7 +379,8 @@ class _Parser:
                 tokens.skip_group()
                 keys.insert(0, Variable(TypeName("uint256")))
             return replace(value, keys=tuple(keys))
-        base, lengths = self._parse_base_type(depth), []
+        base = self._parse_base_type(depth)
+        lengths = []
         while tokens.accept("["):
             length = ""
             while tokens.peek() not in ("]", ""):

@@ -113,7 +113,8 @@ def layout_of(annotation: object, where: str) -> Layout:
 
 
 def _layout(annotation: Any, where: str, enclosing: tuple[type, ...]) -> Layout:
-    origin, arguments = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    arguments = get_args(annotation)
     if origin is Annotated:
         name = _sized_name(annotation)
         return _layout(arguments[0], where, enclosing) if name is None else _sized(arguments[0], name, where)
@@ -152,7 +153,8 @@ def _sized(kind: object, name: str, where: str) -> Layout:
 
 
 def _struct(kind: Any, where: str, enclosing: tuple[type, ...]) -> Layout:
-    name, names = kind.__name__, [field.name for field in dataclasses.fields(kind)]
+    name = kind.__name__
+    names = [field.name for field in dataclasses.fields(kind)]
     if kind in enclosing:
         raise DefinitionError(f"{where}: {name} contains itself, which the ABI cannot encode.")
     if not kind.__dataclass_params__.frozen:

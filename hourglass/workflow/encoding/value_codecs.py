@@ -113,7 +113,8 @@ def type_name(value: object) -> str:
 
 
 def _format_type_name(python_type: object) -> str:
-    origin, arguments = get_origin(python_type), get_args(python_type)
+    origin = get_origin(python_type)
+    arguments = get_args(python_type)
     if origin is Annotated:
         return _format_type_name(arguments[0])
     if origin in (list, tuple, dict) and arguments:
@@ -359,7 +360,8 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
 
 
 def _without_notes(annotation: object) -> object:
-    origin, arguments = get_origin(annotation), get_args(annotation)
+    origin = get_origin(annotation)
+    arguments = get_args(annotation)
     if origin is Annotated:
         return _without_notes(arguments[0])
     if isinstance(annotation, GenericAlias) and origin is list:

@@ -217,7 +217,8 @@ class History:
                 self.names.setdefault(event.workflow_id, event.name)
             else:
                 events_by_execution.setdefault(event.execution_id, []).append((block, event))
-        later, self.executions = self.executions, {}
+        later = self.executions
+        self.executions = {}
         for execution_id, earlier in events_by_execution.items():
             if execution_id in later:
                 raise IllegalTransitionError(
@@ -324,10 +325,8 @@ class History:
             self.executions[execution_id] = self.running[execution_id] = execution
             return
         if not self._pack_count % EXECUTIONS_PER_DICTIONARY:
-            self._dictionary, self._interned = (
-                serialize_events(self.events[execution_id])[:MAX_DICTIONARY_BYTES],
-                {},
-            )
+            self._dictionary = serialize_events(self.events[execution_id])[:MAX_DICTIONARY_BYTES]
+            self._interned = {}
         self._pack_count += 1
         packed = PackedEvents(self.events[execution_id], self._dictionary)
         self._set_events(execution_id, packed)

@@ -26,7 +26,8 @@ def may_hold(
     definition: WorkflowDefinition, attempt: PhaseStarted, payload: bytes, has_results: bool
 ) -> bool:
     """Return True if the attempt's timeout may be withheld after an outage."""
-    phase, event = definition.phases[attempt.phase_index], decode_event_payload(payload)
+    phase = definition.phases[attempt.phase_index]
+    event = decode_event_payload(payload)
     if phase.is_stream:
         return False  # It is renewed by other rules.
     # A policy's short limit on an upstream result's age protects consumers, and a hold would extend it.

@@ -23,7 +23,8 @@ MAX_FAILED_EXECUTIONS = 3
 """The executions of one event that may end in a handler's failure. Those that an outage ends do not count."""
 MAX_AUTOMATIC_RESUMES = 29
 """Enough for the failures, and for outages until the longest life of an event is over."""
-FIRST_WAIT_S, LONGEST_WAIT_S = 60, 2 * 86_400
+FIRST_WAIT_S = 60
+LONGEST_WAIT_S = 2 * 86_400
 MINING_MARGIN_S = 1_800
 """Time allowed for a start transaction to wait in the mempool, up to a third of the event's life."""
 WORST_FIRST = MissCause.PERMANENT, MissCause.FAILURE, MissCause.UNMET, MissCause.OUTAGE
@@ -137,10 +138,12 @@ def find_need(event: EventFacts, now: int) -> Need:
 
 
 def _add_earlier_effects(runs: Iterable[EventRun]) -> list[EventRun]:
-    linked, acted = list[EventRun](), frozenset[str]()
+    linked = list[EventRun]()
+    acted = frozenset[str]()
     for run in runs:
         linked.append(replace(run, acted_before=acted))
-        definition, own = run.definition, {index for index in run.effects if run.results.get(index)}
+        definition = run.definition
+        own = {index for index in run.effects if run.results.get(index)}
         # A fallback's result is kept under the name of its phase.
         acted |= {
             phase.name
@@ -159,7 +162,8 @@ def _is_refused(run: EventRun, event_time: int) -> bool:
 
 def find_missed_phases(run: EventRun) -> list[PhaseIndex]:
     """Return the phases whose lack of a result has kept an ended execution from an effect."""
-    state, phases = run.state, run.definition.phases
+    state = run.state
+    phases = run.definition.phases
     # A fallback stands in for its phase, and a condition that stayed false is a decision to skip one.
     missed = [
         index
@@ -269,7 +273,8 @@ def _after_miss(event: EventFacts, runs: Sequence[EventRun]) -> Need:
     has_acted = any(is_marked(earlier.definition) and earlier.has_calls for earlier in runs)
     life_s = max_retry_delay_s(event.topics, event.life_s) if has_acted else event.life_s
     step = Step.RESUME if run.results else Step.RESTART
-    not_before, not_after = run.started_at + wait_s, event.time + life_s
+    not_before = run.started_at + wait_s
+    not_after = event.time + life_s
     # The wait must not pass over the end of the event's life.
     if run.started_at < (last_try_at := not_after - 2 * mining_margin_s(life_s)):
         not_before = min(not_before, last_try_at)

@@ -453,7 +453,8 @@ class ChainReader:
 
     async def _simulate(self, calls: list[Call]) -> Sequence[Outcome]:
         encode_calls(calls)  # applies a result's rules for types, chains and size
-        chain_id, forwarders = calls[0].chain_id, {known.chain_id: known for known in self._forwarders}
+        chain_id = calls[0].chain_id
+        forwarders = {known.chain_id: known for known in self._forwarders}
         # A call may also name the source chain by its ID.
         forwarder = forwarders.get(chain_id, forwarders.get(None))
         if forwarder is None or (chain_id is None and self._chain_id is not None):

@@ -57,7 +57,9 @@ def client_type(library: ModuleType) -> Callable[[HttpChannel], httpx.AsyncClien
         def __init__(self, reason: Reason, detail: str = "") -> None:
             # The constructors of the two base classes have incompatible signatures.
             Exception.__init__(self, reason, detail)
-            self.reason, self.detail, self.advice = reason, detail, reason.advice
+            self.reason = reason
+            self.detail = detail
+            self.advice = reason.advice
             self._request = None
 
     class AgentTransport(http.AsyncBaseTransport):
@@ -105,7 +107,8 @@ AgentClient = client_type(httpx)
 
 async def _send(request: httpx.Request, channel: HttpChannel) -> dict[str, Any]:
     """Return the agent's reply to the request, or a refusal in the same format."""
-    url, headers = str(request.url), _headers_of(request)
+    url = str(request.url)
+    headers = _headers_of(request)
     if request.extensions[ORIGIN] is None and PLACEHOLDER.search(url):
         return _refusal(
             Reason.SECRET_NOT_ALLOWED, "After a redirect to another origin, a URL may not contain a secret."

@@ -36,7 +36,8 @@ def covers(hosts: Iterable[str], host: str, port: int | str | None) -> bool:
 
 def overlap(first: Iterable[str], second: Iterable[str]) -> bool:
     """Return True if the two lists of hosts allow at least one common combination of host and port."""
-    left, right = set(first), set(second)
+    left = set(first)
+    right = set(second)
     return any(
         entry in hosts or entry.partition(":")[0] in hosts
         for entries, hosts in ((left, right), (right, left))

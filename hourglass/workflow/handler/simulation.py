@@ -49,13 +49,15 @@ async def split_off_failing(
     """Return the calls of the items that succeed together, and each other item's failure by its position."""
     stuck: dict[int, str] = {}
     while kept := [(at, call) for at, item in enumerate(items) if at not in stuck for call in item]:
-        known, follows_false = len(stuck), False
+        known = len(stuck)
+        follows_false = False
         for (at, call), outcome in zip(kept, await simulate([call for _, call in kept]), strict=False):
             if failure := describe_failure(call, outcome):
                 is_false = _has_returned_false(call, outcome)
                 if follows_false and not is_false:
                     break  # A simulation does not undo a call that returned false, which may have used this one's gas.
-                stuck[at], follows_false = failure, is_false
+                stuck[at] = failure
+                follows_false = is_false
                 if len(items[at]) > 1:
                     break  # The later calls saw the effects of this item's other calls.
         if len(stuck) == known:

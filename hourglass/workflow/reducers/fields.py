@@ -267,7 +267,9 @@ def common_items(share: str = "1/3") -> Reducer[Any]:
         )
 
     def reduce(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
-        backed, items, stake = with_stake(observations), dict[Any, Any](), Counter[Any]()
+        backed = with_stake(observations)
+        items = dict[Any, Any]()
+        stake = Counter[Any]()
         for observation in backed:
             listed = {sort_key(item): item for item in observation.value}
             items.update(listed)
@@ -288,7 +290,8 @@ def require_fit(reducer: Reducer[Any], layout: Layout | None, where: str) -> Non
     """
     if not isinstance(reducer, CompositeReducer):
         return
-    where, named = f"{where}: {reducer.name.partition('(')[0]}", {name for name in reducer.parts if name}
+    where = f"{where}: {reducer.name.partition('(')[0]}"
+    named = {name for name in reducer.parts if name}
     actual = "this type" if layout is None else layout.solidity
     if not named:
         if layout is None or layout.item is None:

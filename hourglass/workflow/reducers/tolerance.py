@@ -55,7 +55,8 @@ class Distance:
 
     def describe(self) -> str:
         """Return the distance as it reads in a sentence."""
-        relative, absolute = f"{self.bps / 100:g}%", f"{self.absolute:,}"
+        relative = f"{self.bps / 100:g}%"
+        absolute = f"{self.absolute:,}"
         return (
             f"{relative} or {absolute}" if self.bps and self.absolute else relative if self.bps else absolute
         )

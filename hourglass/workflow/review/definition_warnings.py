@@ -143,7 +143,8 @@ def _warn_overall_timeout(definition: WorkflowDefinition) -> Iterator[Finding]:
     limit_s = definition.execution_timeout_s
     if not limit_s:
         return
-    min_s, max_s = min_duration_s(definition), max_duration_s(definition)
+    min_s = min_duration_s(definition)
+    max_s = max_duration_s(definition)
     if limit_s <= min_s:
         text = (
             f"Its series take {min_s} s one after another, but the execution ends after {limit_s} "
@@ -363,7 +364,8 @@ def _warn_ignored_gates(
     phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
     """Warn about a phase that delivers although an earlier phase has no result, unless its handler checks for that."""
-    settings, names = phase.settings, names_used_by(phase.handler)
+    settings = phase.settings
+    names = names_used_by(phase.handler)
     if (
         settings.run_if_skipped
         or names & RESULT_GUARD_NAMES

@@ -78,7 +78,8 @@ def _condition_of(definition: WorkflowDefinition, index: PhaseIndex) -> Conditio
 
 def _meet_first_goal(definition: WorkflowDefinition, scenario: _Scenario) -> Iterator[_Scenario]:
     """Yield each way to meet the first goal that contradicts no earlier choice."""
-    (condition, holds), rest = scenario.goals[0], scenario.goals[1:]
+    (condition, holds) = scenario.goals[0]
+    rest = scenario.goals[1:]
     match condition:
         case Not(child):
             yield replace(scenario, goals=((child, not holds), *rest))

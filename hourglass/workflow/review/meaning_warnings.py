@@ -45,7 +45,8 @@ def find_meaning_warnings(workflow: Workflow) -> Iterator[Finding]:
 
 
 def _warn_of_observation(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
-    plan, phases = PLANS[phase.phase_type], workflow.phases
+    plan = PLANS[phase.phase_type]
+    phases = workflow.phases
     if phase._branch or not plan.observes or not follows_guarded_phase(phase, phases, LATEST_RULES):
         return
     requirements = Requirements(phases)
@@ -123,7 +124,8 @@ def _warn_of_state_read(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
 
 def _warn_of_single_attempt(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:
     """Warn about `attempts=1` in a workflow that owes calls, where no later execution makes up for an outage."""
-    phases, on_failure = workflow.phases, phase.settings.on_failure
+    phases = workflow.phases
+    on_failure = phase.settings.on_failure
     if workflow._rules < Rules.CHECKED or not has_owed_calls(phases) or phase.settings.attempts > 1:
         return
     is_added = phase._awaits is not None or phase._returns is not None or phase._stated.test is not None

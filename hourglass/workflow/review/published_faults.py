@@ -46,7 +46,8 @@ def find_lost_joins(definition: WorkflowDefinition) -> list[ReleaseFault]:
 
 
 def _find_lost_joins(definition: WorkflowDefinition) -> Iterator[ReleaseFault]:
-    outcomes, phases = Outcomes.of_definition(definition), definition.phases
+    outcomes = Outcomes.of_definition(definition)
+    phases = definition.phases
     dead = {index for index in map(PhaseIndex, range(len(phases))) if outcomes.runs(index) is FALSE}
     # An unused fallback changes no execution.
     for index in sorted(set(map(PhaseIndex, range(len(phases)))) - definition.fallbacks):

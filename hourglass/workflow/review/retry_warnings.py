@@ -42,7 +42,8 @@ def _delivers_value(phase: Phase[Any]) -> bool:
 
 def _find_predecessors(definition: WorkflowDefinition, index: PhaseIndex) -> set[PhaseIndex]:
     """Return the phases that have ended, or are not needed, when this phase starts. Its own primary is not one."""
-    found, waiting = set[PhaseIndex](), [index, primary_of(definition, index)]
+    found = set[PhaseIndex]()
+    waiting = [index, primary_of(definition, index)]
     while waiting:
         dependencies = definition.phases[waiting.pop()].dependencies
         new = {each for dependency in dependencies for each in definition.fallback_chain(dependency)} - found

@@ -74,7 +74,8 @@ def _find_suspects(phases: Phases) -> Iterator[Suspect]:
     requirements = Requirements(phases)
     for before, phase in zip((None, *phases), phases, strict=False):
         # The latest rules run a branch's function in the phase before it.
-        stored, function = stored_condition(phase), phase.when or (before._stated.test if before else None)
+        stored = stored_condition(phase)
+        function = phase.when or (before._stated.test if before else None)
         if function is not None and not isinstance(function, FixedCondition):
             if _returns_no_condition(function):
                 yield Suspect(ReleaseFault(FaultKind.BOOL_FUNCTION, phase.name), DynamicCondition())
@@ -116,7 +117,8 @@ def _list_ordered_by_function(condition: When) -> tuple[str, ...]:
 
 def _depends_on_sign(phase: Phase[Any], requirements: Requirements) -> bool:
     """Return True if a signed comparison changes the outcome. It does not if the author has excluded such values."""
-    stated, outcomes = phase._stated, requirements.outcomes
+    stated = phase._stated
+    outcomes = requirements.outcomes
     if stated.condition is None or stated.condition == stated.written:
         return False
     needs = requirements.of(phase) if phase._branch and can_be_skipped(phase) else ()

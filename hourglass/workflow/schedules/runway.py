@@ -40,7 +40,8 @@ def measure_spending(spent: RecentSpending, now: int, payment_wei: float, routin
 
     The busier of today and yesterday counts if it exceeds the average, which may include a pause or an outage.
     """
-    today, clock = now // DAY_S, now / DAY_S
+    today = now // DAY_S
+    clock = now / DAY_S
 
     def find_excess(wei: int, days: float) -> float:
         usual_wei = (int(routine * days) + 1) * payment_wei * ROUTINE_TOLERANCE if routine else 0

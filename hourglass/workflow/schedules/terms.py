@@ -19,7 +19,8 @@ from hourglass.workflow.limits import MAX_PAYLOAD_BYTES
 from hourglass.workflow.phase_arguments import Duration, parse_seconds, require_int
 
 MAX_DURATION_S = 2**32 - 1
-EVERY_DAY, EVERY_WEEKDAY = 2**32 - 2, 2**7 - 1
+EVERY_DAY = 2**32 - 2
+EVERY_WEEKDAY = 2**7 - 1
 LAST_DAY = 1
 UNLIMITED_RUNS = 2**32 - 1
 CRON_ALIASES = {
@@ -111,7 +112,9 @@ class Cron:
         weekdays = _to_bit_mask(day % 7 for day in parsed.weekdays if isinstance(day, int))
         either = not parsed.day_and
         if either and (days == EVERY_DAY or weekdays == EVERY_WEEKDAY):
-            days, weekdays, either = EVERY_DAY, EVERY_WEEKDAY, False
+            days = EVERY_DAY
+            weekdays = EVERY_WEEKDAY
+            either = False
         return cls(
             _to_bit_mask(parsed.minutes),
             _to_bit_mask(parsed.hours),
@@ -223,7 +226,8 @@ def _to_bit_mask(bits: Iterable[int]) -> int:
 
 DAY_S = 86_400
 DAYS_OF_MONTH = 30.4
-MONTHS, DAYS_OF_WEEK = 12, 7
+MONTHS = 12
+DAYS_OF_WEEK = 7
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,7 +273,8 @@ def least_starts_per_day(schedule: Schedule, duration_s: int) -> float:
     for hour, minute in product(range(24), range(60)):
         due_at = 3_600 * hour + 60 * minute
         if cron.hours >> hour & cron.minutes >> minute & 1 and due_at >= free_at:
-            starts, free_at = starts + 1, due_at + duration_s
+            starts = starts + 1
+            free_at = due_at + duration_s
     return min(starts * _fraction_of_matching_days(cron), estimate_starts_per_day(schedule, duration_s))
 
 
@@ -354,7 +359,8 @@ def _to_five_field_cron(fields: list[str]) -> list[str]:
         raise ValueError(
             f"a schedule has no year. Write '{' '.join(fields[-FIELDS - 1 : -1])}' with `starts=` and `ends=`."
         )
-    second, rest = fields[0], fields[1 : FIELDS + 1]
+    second = fields[0]
+    rest = fields[1 : FIELDS + 1]
     is_on_the_minute = set(second) == {"0"}
     with_seconds = " ".join(rest) if is_on_the_minute else _equivalent_interval(second, rest)
     # Six fields that end in * may start with seconds or end with a year. The two readings differ up to sixtyfold.

@@ -23,11 +23,16 @@ from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, Bl
 from hourglass.workflow.limits import MAX_ACTION_BYTES, MAX_RESULT_BYTES
 
 T = TypeVar("T")
-ACTION_HEADER, CHAIN_ID, CALL_HEADER = struct.Struct(">20sQ32sI"), struct.Struct(">Q"), struct.Struct(">20sH")
+ACTION_HEADER = struct.Struct(">20sQ32sI")
+CHAIN_ID = struct.Struct(">Q")
+CALL_HEADER = struct.Struct(">20sH")
 MAX_TICK_CALL_BYTES = MAX_ACTION_BYTES - ACTION_HEADER.size - CHAIN_ID.size
 """The room for a tick's calls, each of which takes 22 bytes more than its calldata."""
-TERMS_MARKER, TERMS_BYTES, TIME_START = b"\xff", 8, 3
-MIN_LIFETIME_S, MAX_LIFETIME_S = 60, 3_600
+TERMS_MARKER = b"\xff"
+TERMS_BYTES = 8
+TIME_START = 3
+MIN_LIFETIME_S = 60
+MAX_LIFETIME_S = 3_600
 OWED = 0
 """The lifetime of calls that never expire."""
 
@@ -135,7 +140,8 @@ def split_terms(result: bytes) -> tuple[CallTerms | None, bytes]:
     """Return a result's terms, if it is calls that have some, and the rest."""
     if not result.startswith(TERMS_MARKER) or not _is_packed(result[TERMS_BYTES:]):
         return None, result
-    lifetime_s, read_at = int.from_bytes(result[1:TIME_START]), int.from_bytes(result[TIME_START:TERMS_BYTES])
+    lifetime_s = int.from_bytes(result[1:TIME_START])
+    read_at = int.from_bytes(result[TIME_START:TERMS_BYTES])
     return CallTerms(lifetime_s, read_at), result[TERMS_BYTES:]
 
 
@@ -173,7 +179,8 @@ def _is_packed(data: bytes) -> bool:
 def _unpack(data: bytes) -> list[Call]:
     if not data:
         return []
-    calls, start = list[Call](), CHAIN_ID.size
+    calls = list[Call]()
+    start = CHAIN_ID.size
     chain_id = int.from_bytes(data[:start]) or None
     while start < len(data) or not calls:
         if len(data) < start + CALL_HEADER.size:

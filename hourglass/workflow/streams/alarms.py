@@ -66,7 +66,9 @@ def fast_actions(depth: int) -> int:
 
 def most_actions(duration_s: int, depth: int) -> int:
     """Return how often an alarm that never clears can act within this time, with the default `max_backoff`."""
-    actions, time, wait_s = 0, 0, FIRST_BACKOFF_S
+    actions = 0
+    time = 0
+    wait_s = FIRST_BACKOFF_S
     while time < duration_s:
         actions += 1
         if actions >= fast_actions(depth):

@@ -23,7 +23,8 @@ RAW_PREFIX = b"\xff"
 """Precedes the marker at the start of metadata that is the author's own. UTF-8 text never contains this byte."""
 MAX_DECIMALS, MAX_KEYED_DECIMALS = 57, 18
 """The most decimals with which the value 1 fits in a feed."""
-FEED_BITS, KEYED_BITS = 192, 64
+FEED_BITS = 192
+KEYED_BITS = 64
 _EXACT = Context(prec=MAX_PREC, Emin=MIN_EMIN, Emax=MAX_EMAX, clamp=0, traps=[])
 """The thread's context rounds to 28 digits, and a handler can change it."""
 
@@ -84,7 +85,8 @@ def scale(value: object, decimals: int, bits: int = FEED_BITS) -> int:
         return 0
     # Converting a huge exponent would take minutes.
     if value.adjusted() <= MAX_DECIMALS:
-        scaled, limit = round(value.scaleb(decimals, _EXACT)), 1 << (bits - 1)
+        scaled = round(value.scaleb(decimals, _EXACT))
+        limit = 1 << (bits - 1)
         if -limit <= scaled < limit:
             return scaled
     raise ValueError(
@@ -113,7 +115,8 @@ def scale_items(values: object, decimals: int) -> tuple[dict[Any, int], list[str
     if not isinstance(values, dict):
         detail = f"The handler returned {type_name(values)}, but declares dict[str, Decimal]."
         raise HandlerError(Reason.HANDLER_WRONG_TYPE, detail)
-    scaled, problems = {}, []
+    scaled = {}
+    problems = []
     for key, value in values.items():
         try:
             scaled[key] = scale(value, decimals, KEYED_BITS)

@@ -107,7 +107,8 @@ class StreamValue:
 
     def encode(self) -> bytes:
         """Encode as the format byte, the time (uint64), the count (uint32), any definition hash, and the value."""
-        time, count = self.time.to_bytes(TIME_BYTES, "big"), self.count.to_bytes(COUNT_BYTES, "big")
+        time = self.time.to_bytes(TIME_BYTES, "big")
+        count = self.count.to_bytes(COUNT_BYTES, "big")
         return bytes([self.format]) + time + count + self.definition_hash + self.value
 
     @classmethod

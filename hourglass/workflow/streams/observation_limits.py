@@ -73,7 +73,8 @@ def keys_that_fit(operators: int, *, has_tolerance: bool = False) -> int:
 
 
 def _share_of_proposal(operators: int, *, needs_all: bool = False) -> int:
-    entries, entry_bytes = max(operators, 1), LONGEST_ENTRY_BYTES if needs_all else ENTRY_BYTES
+    entries = max(operators, 1)
+    entry_bytes = LONGEST_ENTRY_BYTES if needs_all else ENTRY_BYTES
     # With few operators, their shares of the overhead do not add up to the proposal's other fields.
     overhead = max(ENTRY_OVERHEAD_BYTES, entry_bytes + 2 + -(-FIXED_BYTES // entries))
     share = PROPOSAL_BYTES // entries - overhead

@@ -78,7 +78,8 @@ def find_deviation(phase: PhaseDefinition, observation: bytes, result: bytes) ->
     if (tolerance := tolerance_of(phase)) is None:
         return "this release cannot read the phase's tolerance"
     try:
-        observed, proposed = _unwrap(phase, observation), _unwrap(phase, result)
+        observed = _unwrap(phase, observation)
+        proposed = _unwrap(phase, result)
         if observed.stop != proposed.stop:
             ending = "is an alarm" if phase.is_stream else "stops the series"
             return f"only {'the value' if proposed.stop else 'its observation'} {ending}"
@@ -105,7 +106,8 @@ def describe_spread(phase: PhaseDefinition, observations: Iterable[bytes]) -> st
                 columns.setdefault((place, distance), []).append(number)
             values.add(observed)
     for (place, distance), numbers in columns.items():
-        low, high = min(numbers), max(numbers)
+        low = min(numbers)
+        high = max(numbers)
         if high - low > distance.allowed_from(min(abs(low), abs(high))):
             share = f" ({(high - low) * 100 / max(abs(low), abs(high)):.2f} %)" if distance.bps else ""
             return (

@@ -309,7 +309,8 @@ def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
         format = next(marked, StreamFormat.PLAIN)
         reducer = reducer.removeprefix(FORMAT_MARKERS.get(format, ""))
         if format is StreamFormat.KEYED and (keys_match := MAX_KEYS_PATTERN.match(reducer)):
-            plan, reducer = replace(plan, max_keys=int(keys_match[1])), reducer[keys_match.end() :]
+            plan = replace(plan, max_keys=int(keys_match[1]))
+            reducer = reducer[keys_match.end() :]
         if format is StreamFormat.KEYED and rule:
             prefixes, reducer = split_keys(reducer)
         if format is not StreamFormat.KEYED and (until_match := UNTIL_PATTERN.match(reducer)):
@@ -447,7 +448,8 @@ class TickSchedule:
         if self.keeps_latest:
             streamed = StreamValue.decode(data, self.format, self.max_value_bytes)
             return replace(streamed, stop=True) if self.until and is_alarm(streamed.value) else streamed
-        value, max_bytes = TickValue.decode(data), self.max_value_bytes
+        value = TickValue.decode(data)
+        max_bytes = self.max_value_bytes
         if len(value.value) > max_bytes:
             raise ValueError(
                 f"in a series of {self.tick_count} ticks, each value may have up to {max_bytes} bytes, not "
@@ -505,7 +507,8 @@ def tick_schedule_of(metadata: bytes, started_at: int, deadline: int) -> TickSch
     """
     interval_s, updates = abi.decode(["uint256", "uint256"], metadata[: 2 * abi.WORD])
     if is_stream_metadata(metadata):
-        format, until = stream_format_of(metadata), ends_at_alarm(metadata)
+        format = stream_format_of(metadata)
+        until = ends_at_alarm(metadata)
         return TickSchedule(
             started_at,
             interval_s,

@@ -46,7 +46,8 @@ class TickClock:
     def now(self, clock: float, newest: ChainTime) -> float:
         """Return the tick time, given the local clock and the head block's timestamp."""
         if newest != self._head_timestamp:
-            self._head_timestamp, self._head_seen_at = newest, clock
+            self._head_timestamp = newest
+            self._head_seen_at = clock
         return tick_time(clock, newest, clock - self._head_seen_at)
 
     def now_from_last_head(self, clock: float) -> float:

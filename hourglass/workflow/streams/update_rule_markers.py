@@ -76,10 +76,12 @@ def split_details(name: str, rule: UpdateRule, prefixes: list[bytes]) -> tuple[U
     rule = replace(rule, keys=frozenset(prefixes))
     if (match := DETAILS_PATTERN.match(name)) is None:
         return rule, name
-    parts, start = [], 0
+    parts = []
+    start = 0
     for text in match[1].split(";"):
         count, deviation, heartbeat_s, *distance = map(int, text.split(","))
-        keys, start = frozenset(prefixes[start : start + count]), start + count
+        keys = frozenset(prefixes[start : start + count])
+        start = start + count
         parts.append(UpdateRule(BasisPoints(deviation), heartbeat_s, keys, distance[0] if distance else 0))
     detailed = combine_rules(parts)
     is_consistent = (

@@ -88,12 +88,14 @@ class FeedLogs:
         self._polls += 1
         if is_recheck := self._polls % RECHECK_POLLS == 0:
             self._others.clear()
-        first, last = min(*self._starts, head.number), min(head.number, self._starts[-1] + MAX_BLOCKS)
+        first = min(*self._starts, head.number)
+        last = min(head.number, self._starts[-1] + MAX_BLOCKS)
         logs = None
         if self.finds_all_feeds or is_recheck:
             with suppress(ChainError):
                 logs = await self._read(None, first, last)
-        is_complete, self.is_overloaded = logs is not None, last < head.number
+        is_complete = logs is not None
+        self.is_overloaded = last < head.number
         if logs is None:
             addresses = list(dict.fromkeys((*named, *self._feeds)))[: max(len(named), MAX_NEW_EMITTERS)]
             logs = await self._read_contracts(addresses or [self.state_machine], first, last)

@@ -87,7 +87,8 @@ class Witness:
     """Records the ticks of every stream that a feed can accept. `attempts` lists the node's recent sessions."""
 
     def __init__(self, streams: Streams, attempts: Callable[[], Iterable[AttemptContext]]) -> None:
-        self.record, self._attempts = TickRecord(), attempts
+        self.record = TickRecord()
+        self._attempts = attempts
         self._runs = BoundedCache[tuple[ObservationSlot, int], Run | None](MAX_STREAMS)
         self._audited_until: dict[ChainId, int] = {}
         streams.observed.connect(self._on_observed)
@@ -127,7 +128,8 @@ class Witness:
 
 
 def _build_run(terms: AttemptContext) -> Run | None:
-    slot, phase = terms.slot, terms.phase
+    slot = terms.slot
+    phase = terms.phase
     try:
         plan = decode_continuous_metadata(phase.metadata)
     except ValueError:
@@ -217,11 +219,13 @@ class FeedAuditWork(Work[Any]):
         """Read new events, and judge the values that have waited long enough. Raises ChainError."""
         if not self.witness.record.streams:
             self.logs.reset()
-            self._suspects, self.has_failed = {}, False
+            self._suspects = {}
+            self.has_failed = False
             return
         chain = self.logs.chain
         try:
-            head, named = await chain.head(), self.named_feeds()
+            head = await chain.head()
+            named = self.named_feeds()
             # Ages count from the previous read. After an outage, every value would look too old at the head.
             since = min(head.timestamp, self.logs.read_until or head.timestamp)
             events = await self.logs.poll(head, named)
@@ -245,12 +249,16 @@ class FeedAuditWork(Work[Any]):
         since: int,
         named: Collection[Address],
     ) -> None:
-        record, waiting = self.witness.record, Counter[Address]()
+        record = self.witness.record
+        waiting = Counter[Address]()
         for (feed, _), each in self._suspects.items():
             waiting[feed] += len(each.values)
-        total, dropped = waiting.total(), dict.fromkeys(self.logs.skipped)
+        total = waiting.total()
+        dropped = dict.fromkeys(self.logs.skipped)
         for identity, event in events:
-            value, feed, place = decode_feed_value(event), event.emitter, (event.emitter, event.tx_hash)
+            value = decode_feed_value(event)
+            feed = event.emitter
+            place = (event.emitter, event.tx_hash)
             if value is None or place in self._settled or identity.source not in record.streams:
                 continue
             suspect = self._suspects.get(place) or _Suspect(identity, event.block)
@@ -264,7 +272,8 @@ class FeedAuditWork(Work[Any]):
                 continue
             lead_s = min(max(value.time - head.timestamp, 0), MAX_CLOCK_LEAD_S)
             suspect.due_poll = max(suspect.due_poll, self._polls + 1 + ceil(lead_s / POLL_INTERVAL_S))
-            suspect.values[value], self._suspects[place] = value.time >= since - RETENTION_S, suspect
+            suspect.values[value] = value.time >= since - RETENTION_S
+            self._suspects[place] = suspect
             waiting[feed], total = waiting[feed] + 1, total + 1
         for feed in dropped:
             self._dropped_until = self.now + ALERT_S[Verdict.UNVERIFIED]
@@ -277,7 +286,8 @@ class FeedAuditWork(Work[Any]):
 
     async def _judge_due(self, named: Collection[Address]) -> None:
         """Judge the due updates. Named feeds come first, and the feeds of each class take turns."""
-        turns, queue = Counter[Address](), []
+        turns = Counter[Address]()
+        queue = []
         for (feed, transaction), suspect in list(self._suspects.items()):
             if suspect.due_poll > self._polls:
                 continue
@@ -299,7 +309,8 @@ class FeedAuditWork(Work[Any]):
 
     def _narrow(self, suspect: _Suspect, is_named: bool) -> list[FeedValue]:
         """Drop the values that have been certified meanwhile, and return those of the rest that need a verdict."""
-        record, source = self.witness.record, suspect.identity.source
+        record = self.witness.record
+        source = suspect.identity.source
         suspect.values = {
             value: is_recent
             for value, is_recent in suspect.values.items()
@@ -315,7 +326,9 @@ class FeedAuditWork(Work[Any]):
     async def _judge(
         self, feed: Address, transaction: TxHash, suspect: _Suspect, is_named: bool
     ) -> dict[FeedValue, Verdict]:
-        record, source, values = self.witness.record, suspect.identity.source, self._narrow(suspect, is_named)
+        record = self.witness.record
+        source = suspect.identity.source
+        values = self._narrow(suspect, is_named)
         threshold = await self._read_threshold(suspect.identity)
         search = ProofSearch(self.source_chain, self.backend, source, threshold, values)
         await search.run(self.logs.chain, transaction, feed)
@@ -346,7 +359,8 @@ class FeedAuditWork(Work[Any]):
         self, feed: Address, transaction: TxHash, verdicts: dict[FeedValue, Verdict] | None = None
     ) -> None:
         """Report an update's most deviant value of each verdict, and stop tracking the update."""
-        suspect, verdicts = self._suspects.pop((feed, transaction)), verdicts or {}
+        suspect = self._suspects.pop((feed, transaction))
+        verdicts = verdicts or {}
         self._settled[feed, transaction] = None
         place = str(self.logs.chain.chain_id), str(feed), "0x" + transaction.hex()
         # Forgers choose the order of an update's values, so the first may be a decoy that looks true.
@@ -390,7 +404,8 @@ class ProofSearch:
             await self._search([data for to, data in await chain.calls_of(transaction) if to == feed])
 
     async def _search(self, calls: list[bytes]) -> None:
-        bytes_left, checks_left = MAX_CALLDATA_BYTES, MAX_CERTIFICATES
+        bytes_left = MAX_CALLDATA_BYTES
+        checks_left = MAX_CERTIFICATES
         for call in calls[:MAX_PROOFS]:
             if not (data := call[:bytes_left]):
                 continue
@@ -423,7 +438,8 @@ class ProofSearch:
 
 async def is_invented(source_chain: Chain, tick: SubmittedTick) -> bool:
     """Return True if the proof's attempt cannot have been open at the value's time. Raises ChainError."""
-    time, head = tick.proof.signed.time, await source_chain.head()
+    time = tick.proof.signed.time
+    head = await source_chain.head()
     view = await source_chain.phase(tick.execution_id, tick.source.phase_index)
     # An endpoint that is behind the value's time may lack the attempt's start.
     if view is None:

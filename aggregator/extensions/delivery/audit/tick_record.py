@@ -16,7 +16,9 @@ from hourglass.workflow.identifiers import Attempt, BasisPoints, ExecutionId
 from hourglass.workflow.streams.keyed.keys import KeyList
 from hourglass.workflow.streams.keyed.tree import KeyedTree
 
-MAX_STREAMS, MAX_RUNS_PER_STREAM, MAX_TICKS = 4_096, 64, 50_000
+MAX_STREAMS = 4_096
+MAX_RUNS_PER_STREAM = 64
+MAX_TICKS = 50_000
 MAX_ATTESTED = 4
 """The number of different values that are kept for one tick. Beyond it, any value may have been attested."""
 MAX_KEYED_BYTES, VALUE_BYTES, KEY_BYTES = 32 * 2**20, 16, 400
@@ -70,7 +72,8 @@ class _Stream:
 
     def set_latest(self, time: int, prices: "int | _KeyedValues") -> None:
         if time >= self.latest_time:
-            self.latest_time, self.latest = time, prices
+            self.latest_time = time
+            self.latest = prices
 
     def latest_price(self, key: bytes) -> int | None:
         if not isinstance(self.latest, _KeyedValues):
@@ -114,14 +117,16 @@ class TickRecord:
 
     def add_attestation(self, run: Run, tick: int, value: bytes) -> None:
         """Record the value or root in an unverified attestation, if the tick has a record."""
-        entry, word = self._ticks.get((run, run.due_time(tick))), word_of(value)
+        entry = self._ticks.get((run, run.due_time(tick)))
+        word = word_of(value)
         if entry is not None and word not in entry.attested and len(entry.attested) <= MAX_ATTESTED:
             entry.attested += (word,)
 
     def add_certified(self, run: Run, tick: int, value: bytes, tree: KeyedTree | None) -> None:
         """Record a certified value, or a certified root with its tree."""
         self._entry(run, tick).certified = word_of(value)
-        stream, place = self.streams.get(run.source), (run, run.due_time(tick))
+        stream = self.streams.get(run.source)
+        place = (run, run.due_time(tick))
         if stream is None or place in self._keyed:
             return
         if tree is None:
@@ -129,7 +134,8 @@ class TickRecord:
             return
         size = len(tree.values) * VALUE_BYTES
         if stream.keys is None or stream.keys.ids != tree.keys.ids:
-            stream.keys, size = tree.keys, size + len(tree.values) * KEY_BYTES
+            stream.keys = tree.keys
+            size = size + len(tree.values) * KEY_BYTES
         self._keyed[place] = _KeyedValues(
             stream.keys, array("q", tree.values), array("Q", tree.confidences), size
         )

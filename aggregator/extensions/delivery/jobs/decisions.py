@@ -108,10 +108,8 @@ class Decisions:
 
     async def forwarder_voids(self, consumer: Address, result: bytes) -> bool:
         """Return True if these calls would void different ones, which takes a pinned payload."""
-        encode, call = (
-            load_contract(RESULT_FORWARDER).encode_call,
-            partial(self.consumers_chain.call_latest, consumer),
-        )
+        encode = load_contract(RESULT_FORWARDER).encode_call
+        call = partial(self.consumers_chain.call_latest, consumer)
         try:
             is_decision = await call(encode("isDecision", result)) == (1).to_bytes(WORD_BYTES)
             return is_decision and any(await call(encode("payloadHash")))

@@ -198,7 +198,8 @@ class DeliveryWork(Work[PendingDelivery]):
 
     def _record_receipt(self, block: BlockNumber, arguments: DeliveryArguments) -> None:
         """Record this node's own delivery at once, because its event awaits confirmations."""
-        workflow, index = arguments.workflow_id, arguments.phase_index
+        workflow = arguments.workflow_id
+        index = arguments.phase_index
         if workflow and (consumer := self.pending.get_consumer(workflow, index)):
             self._record_delivery(block, Delivered(arguments.execution_id, index, consumer.account))
 
@@ -222,7 +223,8 @@ class DeliveryWork(Work[PendingDelivery]):
         while True:
             await self._needs_lookup.wait()
             self._needs_lookup.clear()
-            pending, contract = self.pending, self.deliveries
+            pending = self.pending
+            contract = self.deliveries
             await self._fetch_execution_count()
             for execution in pending.unknown_executions:
                 workflow = await retry_forever(
@@ -348,7 +350,8 @@ class DeliveryWork(Work[PendingDelivery]):
         super().schedule_retry(delivery, error)
         if error.reason is not Reason.DELIVERY_UNPAID:
             return
-        delivery.is_unpaid, delivery.has_yielded = True, False
+        delivery.is_unpaid = True
+        delivery.has_yielded = False
         own = (
             unpaid for unpaid in self._iter_unpaid(delivery.workflow_phase) if not self.is_unsponsored(unpaid)
         )
@@ -446,7 +449,8 @@ class DeliveryWork(Work[PendingDelivery]):
 
     async def _defer_to_newer(self, delivery: PendingDelivery) -> bool:
         """Let the newest decision about the need try first, because this one's action would make it void."""
-        decisions, consumer = self.decisions, self.pending.get_consumer(*delivery.workflow_phase)
+        decisions = self.decisions
+        consumer = self.pending.get_consumer(*delivery.workflow_phase)
         if delivery.has_deferred or not (
             decisions and consumer and await self._has_rivals(decisions, delivery)
         ):
@@ -567,7 +571,8 @@ class DeliveryWork(Work[PendingDelivery]):
         if refusal.outcome is RefusalOutcome.MISCOUNTED:
             self.request_rescan()
             raise ChainError(Reason.UNKNOWN_EXECUTION, refusal.error)
-        progress, is_unsponsored = delivery.progress, self.is_unsponsored(delivery)
+        progress = delivery.progress
+        is_unsponsored = self.is_unsponsored(delivery)
         before = progress.state, progress.error
         if refusal.outcome is RefusalOutcome.TRY_AGAIN:
             if is_unsponsored:

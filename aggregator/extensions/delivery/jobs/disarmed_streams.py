@@ -98,7 +98,8 @@ class DisarmedStreamWork(Work[Any]):
                 await self._check(slot, driver)
 
     async def _prefetch(self, calls: list[ViewCall]) -> None:
-        self._polled, self._prefetched = {}, {}
+        self._polled = {}
+        self._prefetched = {}
         self._missing_until = {call: at for call, at in self._missing_until.items() if at > self.now}
         with suppress(ChainError):  # The remaining views are then read one by one.
             for first in range(0, len(calls), MAX_VIEWS):

@@ -76,7 +76,8 @@ async def restore_record(
     mining_s: float,
 ) -> None:
     """Give a new record the streak that ends in `acted_in_block`, if there is one. Raises ChainError."""
-    latest, acted = record.latest, await require_block(chain, acted_in_block)
+    latest = record.latest
+    acted = await require_block(chain, acted_in_block)
     if latest.time > acted.timestamp + record.max_backoff_s + record.interval_s + DOWNTIME_S:
         return
     span = BlockSpan((PROVING_WAITS + 1) * (record.max_backoff_s + record.interval_s), MAX_LOGS)
@@ -105,9 +106,12 @@ async def restore_record(
 async def _read_logs(
     chain: Chain, forwarder: Address, first: BlockNumber, last: BlockNumber
 ) -> list[ChainLog]:
-    read, logs, ranges = partial(chain.logs_matching, forwarder, (FORWARDED,)), list[ChainLog](), 0
+    read = partial(chain.logs_matching, forwarder, (FORWARDED,))
+    logs = list[ChainLog]()
+    ranges = 0
     async for _, page in search_in_ranges(read, first, last, newest_first=True):
-        logs, ranges = [*page, *logs], ranges + 1
+        logs = [*page, *logs]
+        ranges = ranges + 1
         if len(logs) >= MAX_LOGS or ranges == MAX_RANGES:
             break
     return logs[-MAX_LOGS:]

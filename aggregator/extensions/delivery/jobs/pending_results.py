@@ -321,24 +321,26 @@ class PendingDeliveries:
         A consumer receives only results that completed after it was set, so a new consumer is not flooded with old
         results.
         """
-        completed, started, before = self._undecided[key], self._started.get(key[0]), []
+        completed = self._undecided[key]
+        started = self._started.get(key[0])
+        before = []
         if started is not None:
             consumer_history = self._consumers.get((started.workflow_id, key[1]), [])
             before = [consumer for block, consumer in consumer_history if block <= completed.block]
             if before and before[-1] is not None:
                 if self.started_before is None:
                     return
-                number, workflow = self.started_before + started.number, started.workflow_id
+                number = self.started_before + started.number
+                workflow = started.workflow_id
                 arguments = DeliveryArguments(*key, number, completed.result, workflow)
                 start = None if started.initiator is None else (started.workflow_id, started.initiator)
-                progress, delivered = (
-                    RetryState(completed.since, retry_policy_for(completed.result, self.waits)),
-                    self._delivered.get(key),
-                )
+                progress = RetryState(completed.since, retry_policy_for(completed.result, self.waits))
+                delivered = self._delivered.get(key)
                 delivery = PendingDelivery(arguments, workflow, completed.block, progress, start, delivered)
                 delivery.is_owed = is_owed(completed.result)
                 delivery.started, delivery.leader_term = started.block, self._find_leader_term(delivery)
-                self.deliveries[key], self._latest[delivery.workflow_phase] = delivery, key
+                self.deliveries[key] = delivery
+                self._latest[delivery.workflow_phase] = key
         if before or self.is_backfill_complete:
             del self._undecided[key]
             self._delivered.pop(key, None)

@@ -117,7 +117,8 @@ class CrossChainDeliveries:
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Collect signatures for the report and simulate its delivery on the latest block. Raises `ChainError`."""
-        execution_id, phase_index = arguments.execution_id, arguments.phase_index
+        execution_id = arguments.execution_id
+        phase_index = arguments.phase_index
         workflow = arguments.workflow_id or await self.source.get_workflow_id(execution_id)
         if workflow is None:
             return DeliveryRefusal(
@@ -160,7 +161,8 @@ class CrossChainDeliveries:
 
         Raises `ChainError`.
         """
-        execution_id, phase_index = arguments.execution_id, arguments.phase_index
+        execution_id = arguments.execution_id
+        phase_index = arguments.phase_index
         terms = await self.remote.read_config()
         if (terms.source_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
             trusted_source = f"{terms.reports} of chain {terms.source_chain}"
@@ -171,7 +173,8 @@ class CrossChainDeliveries:
             table = await self.chain.operator_table(terms.operator_set, timestamp)
         except ChainError as error:
             if error.reason is Reason.TABLE_UNAVAILABLE:
-                source_chain, destination_chain = self.chain.chain_id, self.remote.chain_id
+                source_chain = self.chain.chain_id
+                destination_chain = self.remote.chain_id
                 summary = (
                     f"Chain {source_chain} lacks the operator table that chain {destination_chain} uses."
                 )

@@ -141,7 +141,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         lacks_tree = value.proof.signed.format is StreamFormat.KEYED and not value.is_keyed
         if lacks_tree or (value.rule is None and not value.sends_calls):
             return
-        now, kind = self.now, TrackedForwarder if value.sends_calls else TrackedFeed
+        now = self.now
+        kind = TrackedForwarder if value.sends_calls else TrackedFeed
         # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
         tracked = self.feeds[key] = self.feeds.pop(
             key, kind(key, value, now, RetryState(now, FEED_RETRY_POLICY))
@@ -149,14 +150,18 @@ class StreamFeedWork(Work[TrackedFeed]):
         tracked.advance(value, now)
         tracked.shorten_backoff(now)
         if tracked.can_halt_early(now):
-            tracked.is_due, tracked.paid_from, tracked.progress.since = True, now, now
+            tracked.is_due = True
+            tracked.paid_from = now
+            tracked.progress.since = now
             tracked.is_due_only_for_read = False
         elif not tracked.is_due or tracked.is_due_only_for_read:
             if tracked.can_wait_for_deposit(now) and tracked.needs_update:
-                tracked.is_due, tracked.progress.since = True, max(now, tracked.paid_from)
+                tracked.is_due = True
+                tracked.progress.since = max(now, tracked.paid_from)
                 tracked.is_due_only_for_read = False
             elif not tracked.is_due and now >= tracked.read_at + FEED_REFRESH_INTERVAL_S:
-                tracked.is_due, tracked.progress.since = True, now
+                tracked.is_due = True
+                tracked.progress.since = now
                 tracked.is_due_only_for_read = True
         if tracked.is_due:
             self.wakeup.set()
@@ -203,7 +208,9 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before, awaits_leader, tracked.limited_at = tracked.stored, self._awaits_leader(tracked), None
+        before = tracked.stored
+        awaits_leader = self._awaits_leader(tracked)
+        tracked.limited_at = None
         tracked.expire_previous(self.now)
         began_as_read = tracked.is_due_only_for_read
         led_by = tracked.leading.execution_id
@@ -224,7 +231,8 @@ class StreamFeedWork(Work[TrackedFeed]):
                 tracked.paid_from = self.now
         if self.funds is not None and tracked.offer.account is not None and tracked.offer.reserve.size:
             tracked.can_afford_halt = await self.funds.suffice(tracked.value.creator, tracked.offer.account)
-        tracked.declined, tracked.revert_data = declined, tracked.revert_data if tracked.is_expired else b""
+        tracked.declined = declined
+        tracked.revert_data = tracked.revert_data if tracked.is_expired else b""
         if declined and declined.detail != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined.detail, **self.log_fields(tracked))
         tracked.progress.reset(max(self.now, tracked.paid_from))
@@ -252,7 +260,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         super().schedule_retry(tracked, error)
         if error.reason in NODE_LIMIT_REASONS:
             # The limits are checked after a successful simulation.
-            tracked.limited_at, tracked.revert_data = self.now, b""
+            tracked.limited_at = self.now
+            tracked.revert_data = b""
         tracked.shorten_backoff(self.now)
 
     def _awaits_leader(self, tracked: TrackedFeed) -> bool:
@@ -287,7 +296,9 @@ class StreamFeedWork(Work[TrackedFeed]):
         """
         workflow_id, phase_index, payload_hash = tracked.key
         last_consumer = tracked.consumer
-        tracked.consumer, known, declined = await self.consumer_of(workflow_id, phase_index), None, None
+        tracked.consumer = await self.consumer_of(workflow_id, phase_index)
+        known = None
+        declined = None
         if await self._has_successor(tracked):
             declined = Decline("A later version of the workflow updates this feed.")
         elif tracked.consumer is not None:
@@ -316,7 +327,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         return declined
 
     async def _admits(self, tracked: TrackedFeed, initiator: Address) -> bool:
-        proof, feed = replace(tracked.value.proof, initiator=initiator), tracked.consumer
+        proof = replace(tracked.value.proof, initiator=initiator)
+        feed = tracked.consumer
         return feed is not None and await is_admitted(self.chain, feed.account, proof)
 
     async def _has_successor(self, tracked: TrackedFeed) -> bool:
@@ -377,7 +389,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         self, tracked: TrackedForwarder, forwarder: Address, acted_in_block: int
     ) -> None:
         """Try once to rebuild the record. Without it, a useless call is only repeated a few more times."""
-        record, definition = tracked.record, tracked.value.proof.signed.definition_hash
+        record = tracked.record
+        definition = tracked.value.proof.signed.definition_hash
         try:
             async with asyncio.timeout(RESTORE_TIMEOUT_S):
                 if record.max_backoff_s > record.interval_s:
@@ -395,8 +408,11 @@ class StreamFeedWork(Work[TrackedFeed]):
 
         Returns the reason why nobody would pay, or None if the update is mined or waits for the deposit's interval.
         """
-        offer, is_allowlisted = tracked.offer, tracked.value.creator in self.creators
-        refusal, unpaid, node_limit = offer.refusal, None, None
+        offer = tracked.offer
+        is_allowlisted = tracked.value.creator in self.creators
+        refusal = offer.refusal
+        unpaid = None
+        node_limit = None
         if is_allowlisted or not (refusal or offer.wait_s):
             unpaid, gas = await self._fit(
                 tracked, feed, tracked.sendable_keys(), None if is_allowlisted else offer
@@ -485,7 +501,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         min_gas: int = 0,
     ) -> str:
         """Send an update through the gas deposit, or return the reason why the deposit would not pay."""
-        creator, kind = tracked.value.creator, UrgentFeedUpdate if is_urgent else ReimbursedFeedUpdate
+        creator = tracked.value.creator
+        kind = UrgentFeedUpdate if is_urgent else ReimbursedFeedUpdate
         kind = ReimbursedAction if tracked.value.sends_calls else kind
         function = "updateFeedFromReserve" if is_urgent else "updateFeed"
         paid = build_call(offer.deposits, function, creator, feed.account, proof.encode())
@@ -536,7 +553,8 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     def _explain_error(self, tracked: TrackedFeed) -> str:
         """Return the last update's error, or the cause and remedy if the feed rejects the stream's table."""
-        table, error = tracked.value.table, tracked.progress.error
+        table = tracked.value.table
+        error = tracked.progress.error
         verdict = table and self.tables.judge(table, self.chain.chain_id, tracked.key)
         if not error or tracked.found is None or verdict is None or verdict.is_accepted:
             return error

@@ -124,11 +124,13 @@ class TrackedFeed:
     def advance(self, value: ProvenStreamValue, now: float) -> None:
         """Record the stream's next value."""
         self.follow_execution(value)
-        old, new = self.value.proof.tree, value.proof.tree
+        old = self.value.proof.tree
+        new = value.proof.tree
         has_other_keys = old is not None and new is not None and old.keys.ids != new.keys.ids
         self.previous = self.value if has_other_keys and self.value.table == value.table else None
         self.previous_until = self.certified_at + VALUE_GRACE_S
-        self.value, self.certified_at = value, now
+        self.value = value
+        self.certified_at = now
         self.expire_previous(now)
         if self.bound is not None and self.stored is not None:
             for id, latest in self.prices.items():
@@ -187,7 +189,8 @@ class TrackedFeed:
 
     def take_second_call(self, due: list[bytes], now: float) -> None:
         """Stop waiting for the deposit's interval if a halt is due, or if another relayer passed over a due key."""
-        stored, waiting = self.stored or {}, self.waiting
+        stored = self.stored or {}
+        waiting = self.waiting
         was_updated = waiting is not None and stored.get(waiting.id, NO_PRICE) != waiting.stored
         self.is_served_by_others = was_updated and self.declined is not None
         if not due:
@@ -197,7 +200,8 @@ class TrackedFeed:
             waiting = self.waiting = WaitingUpdate(due[0], stored.get(due[0], NO_PRICE), self.offer.paid_at)
         is_passed_over = waiting.paid_at != self.offer.paid_at
         if self.offer.has_second_call and (is_passed_over or self._has_urgent(due)):
-            self.offer, self.paid_from = replace(self.offer, wait_s=0), now
+            self.offer = replace(self.offer, wait_s=0)
+            self.paid_from = now
 
     def can_halt_early(self, now: float) -> bool:
         """Return True if this node waits for the deposit, although its reserve or second call could pay now."""
@@ -219,7 +223,8 @@ class TrackedFeed:
         """Return the due IDs whose move the whole reserve may pay for."""
         if not (ids := self._reserved_keys()):
             return []
-        prices, stored = self.prices, self.stored or {}
+        prices = self.prices
+        stored = self.stored or {}
         return [id for id in ids if is_large_move(prices[id].price, stored.get(id, NO_PRICE).price)]
 
     def keys_for_reserve(self) -> list[bytes]:
@@ -228,7 +233,8 @@ class TrackedFeed:
         return self.large_moves() or [id for id in self._reserved_keys() if id in changing]
 
     def _reserved_keys(self) -> list[bytes]:
-        rule, reserve = self.value.rule, self.offer.reserve
+        rule = self.value.rule
+        reserve = self.offer.reserve
         if rule is None or not reserve.size:
             return []
         due = self.sendable_keys()
@@ -242,7 +248,8 @@ class TrackedFeed:
     @property
     def is_reserve_low(self) -> bool:
         """True if the creator has a gas deposit for this feed, whose reserve could not pay for a halt in a spike."""
-        rule, account = self.value.rule, self.offer.account
+        rule = self.value.rule
+        account = self.offer.account
         if rule is None or account is None or not account.per_day or not self.needs_reserve:
             return False
         return self.offer.reserve.is_low(
@@ -258,7 +265,8 @@ class TrackedFeed:
 
     def choose_tick(self, due: list[bytes]) -> tuple[ProvenStreamValue, list[bytes]]:
         """Return the newest tick that has the oldest due key, and the due keys that this tick can update."""
-        tree, rule = self.value.proof.tree, self.value.rule
+        tree = self.value.proof.tree
+        rule = self.value.rule
         if tree is None or rule is None:
             return self.value, due
         value = self.value if self.previous is None or due[0] in tree.keys.positions else self.previous
@@ -277,7 +285,8 @@ class TrackedFeed:
     @property
     def key_problem(self) -> str:
         """A description of the values that are halted or cannot be updated, or ""."""
-        tree, rule = self.value.proof.tree, self.value.rule
+        tree = self.value.proof.tree
+        rule = self.value.rule
         if rule is None or self.found is None:
             return ""
         if self.found.halted:
@@ -320,5 +329,6 @@ class TrackedFeed:
 
 def chosen_proof(value: ProvenStreamValue) -> StreamProof:
     """Return a value's proof. For a keyed stream, it covers the chosen keys that the tick has."""
-    proof, rule = value.proof, value.rule
+    proof = value.proof
+    rule = value.rule
     return proof if proof.tree is None or rule is None else proof.with_keys(rule.select(proof.tree.keys.ids))

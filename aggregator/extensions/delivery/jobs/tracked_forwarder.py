@@ -80,12 +80,16 @@ class CallRecord:
         """Record the next tick, given the revert data of the previous calls. An idle tick ends the need."""
         if not check.action:
             self.add_miss(error)
-            self.actions, self.held_s, self._acted, self.lacks_history = 0, 0, [], False
+            self.actions = 0
+            self.held_s = 0
+            self._acted = []
+            self.lacks_history = False
         elif self.latest.action.block >= self._acted_in_block and all(
             each.work != self.latest.work for each in (check, *self._acted)
         ):
             # Other calls were due and never acted, as from `omit_failing`. The earlier needs had therefore ended.
-            self.held_s, self._acted = 0, []
+            self.held_s = 0
+            self._acted = []
             self._pending = self._pending and Check(self._pending.time, check.action)
         self.latest = check
         self._judge_latest()
@@ -95,14 +99,18 @@ class CallRecord:
         if self._pending is not None:
             self.missed_since = self.missed_since if self.missed_needs else self._pending.time
             self.missed_needs += 1
-            self.missed, self.missed_error, self._pending = self.latest, error, None
+            self.missed = self.latest
+            self.missed_error = error
+            self._pending = None
 
     def set_acted_in_block(self, block: int) -> None:
         """Record the block of the forwarder's latest action, whoever sent it. A reorg can lower it."""
         if block == self._acted_in_block:
             return
         if self.missed.action.block < block:
-            self.missed, self.missed_error, self.missed_needs = Check(), b"", 0
+            self.missed = Check()
+            self.missed_error = b""
+            self.missed_needs = 0
         # Without a pending tick, a relayer has ignored the backoff.
         acted = self._pending or self.latest
         if acted.action and self._acted_in_block <= acted.action.block < block:
@@ -120,7 +128,8 @@ class CallRecord:
         # The repetitions began before the ticks that were read if these show a backoff, or have only one call.
         if has_backed_off or self._repeats == len(latest):
             self._repeats = actions
-        self.actions, self._acted_in_block = actions, block
+        self.actions = actions
+        self._acted_in_block = block
         self._judge_latest()
 
     def wait_s(self, repeats: int) -> int:
@@ -135,8 +144,10 @@ class CallRecord:
         others = [each for each in self._acted if each.work != acted.work]
         if others == self._acted:
             self._repeats = self.held_s = 0
-        self._acted, self._pending = [*others, acted][-MAX_CYCLE:], None
-        self.actions, self._repeats = self.actions + 1, self._repeats + 1
+        self._acted = [*others, acted][-MAX_CYCLE:]
+        self._pending = None
+        self.actions = self.actions + 1
+        self._repeats = self._repeats + 1
 
     def _judge_latest(self) -> None:
         latest = self.latest
@@ -171,7 +182,8 @@ class TrackedForwarder(TrackedFeed):
             action = Action()  # No forwarder would accept the value.
         self.record.add_check(Check(value.time, action), self.revert_data)
         if not action or self.is_expired:
-            self.revert_data, self.is_expired = b"", False
+            self.revert_data = b""
+            self.is_expired = False
         if not self.progress.paid_failures:
             self.progress.next_try = 0.0
         self.is_due &= self.progress.state is not WorkState.DECLINED
@@ -226,7 +238,8 @@ class TrackedForwarder(TrackedFeed):
 
     def report_attempts(self) -> CallAttempts:
         """Return the record for `GET /progress`. That route is public, so it never has the proof of a call."""
-        record, proof = self.record, self.value.proof
+        record = self.record
+        proof = self.value.proof
         return {
             "execution": "0x" + self.value.execution_id.hex(),
             "phase": self.key[1],

@@ -49,7 +49,8 @@ class SeenAbsences(RecentSignatures):
 
         A node that saw only some ticks, as after a restart, assumes that the others were alike.
         """
-        low, high = max(first - self._first, 0), min(last + 1 - self._first, self._recorded.bit_length())
+        low = max(first - self._first, 0)
+        high = min(last + 1 - self._first, self._recorded.bit_length())
         period = (1 << high) - (1 << low) if low < high else 0
         seen = (self._recorded & period).bit_count()
         if not seen:
@@ -70,7 +71,8 @@ class SeenAbsences(RecentSignatures):
     def forget_before(self, tick: int) -> None:
         """Drop the record of earlier ticks."""
         dropped = max(tick - self._first, 0)
-        self._first, self._recorded = self._first + dropped, self._recorded >> dropped
+        self._first = self._first + dropped
+        self._recorded = self._recorded >> dropped
         self._absent = {index: ticks >> dropped for index, ticks in self._absent.items() if ticks >> dropped}
 
 
@@ -128,6 +130,7 @@ class PaidStream:
     def missed_since(self, settled: SettledPart) -> dict[int, int]:
         """Return the absences for a settlement with the latest tick."""
         assert self.latest is not None
-        last, count = self.latest.slot.tick, StreamValue.decode(self.latest.result).count
+        last = self.latest.slot.tick
+        count = StreamValue.decode(self.latest.result).count
         ticks = max(0, min(count - settled.count, last - settled.last_tick))
         return self.attendance.missed(settled.last_tick + 1, last, ticks) or {}

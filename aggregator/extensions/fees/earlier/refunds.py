@@ -174,7 +174,8 @@ class RefundWork(Work[OpenBill]):
 
     async def _add_past_meters(self) -> None:
         async with self._searching:
-            first, last = await self.chain.start_block(), (await self.chain.head()).number
+            first = await self.chain.start_block()
+            last = (await self.chain.head()).number
             if self._searched_to is not None:
                 first = BlockNumber(max(first, min(self._searched_to, last) - REREAD_BLOCKS))
             for meter in await self.meters.find_installed(first, last):
@@ -190,7 +191,8 @@ class RefundWork(Work[OpenBill]):
             await self._has_new_end.wait()
 
     async def _search_bills(self) -> None:
-        latest_end, last = self._latest_end, (await self.chain.head()).number
+        latest_end = self._latest_end
+        last = (await self.chain.head()).number
         if last < latest_end:
             raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {latest_end}.")
         await self._add_current_meter()

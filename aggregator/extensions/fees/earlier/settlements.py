@@ -140,7 +140,8 @@ class SettlementWork(Work[StreamAccount]):
         except ChainError as error:
             before = item.progress.next_try
             self.schedule_retry(item, error)
-            item.read_at, item.progress.next_try = item.progress.next_try, before
+            item.read_at = item.progress.next_try
+            item.progress.next_try = before
 
     # ── Signatures ────────────────────────────────────────────────────────────────────────────────────────
 
@@ -226,7 +227,8 @@ class SettlementWork(Work[StreamAccount]):
         return Metering(meter, bill.rate, (await meter.progress(stream.id)).last_tick, head.number)
 
     async def _settle_in_turn(self, item: StreamAccount, metering: Metering, settled: SettledPart) -> None:
-        stream, latest = item.stream, item.stream.latest
+        stream = item.stream
+        latest = item.stream.latest
         if latest is None or self.turns.me not in self.turns.allowlist:
             return
         item.due_since = item.due_since or self.now

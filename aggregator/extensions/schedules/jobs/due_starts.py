@@ -77,7 +77,8 @@ class DueStarts:
         An old occurrence is kept only while its start is in progress. Returns True if any of these schedules has an
         occurrence afterwards.
         """
-        due_at, has_any = {occurrence.schedule: occurrence for occurrence in due}, False
+        due_at = {occurrence.schedule: occurrence for occurrence in due}
+        has_any = False
         for schedule in schedules:
             known = self.by_schedule.pop(schedule, {})
             found = {occurrence: start for occurrence, start in known.items() if start.progress.is_in_flight}
@@ -86,7 +87,8 @@ class DueStarts:
                     occurrence, RetryState(now, SCHEDULE_RETRY_POLICY)
                 )
             if found:
-                self.by_schedule[schedule], has_any = found, True
+                self.by_schedule[schedule] = found
+                has_any = True
         return has_any
 
     def merge_events(
@@ -99,7 +101,8 @@ class DueStarts:
 
         Returns True if the schedule has any tracked events afterwards.
         """
-        known, found = self.by_schedule.pop(schedule.address, {}), dict.fromkeys(happened.occurrences)
+        known = self.by_schedule.pop(schedule.address, {})
+        found = dict.fromkeys(happened.occurrences)
         kept = {
             occurrence: start
             for occurrence, start in known.items()
@@ -135,7 +138,9 @@ class DueStarts:
         """Make an event due whose execution has missed a phase."""
         start = self.track_event(occurrence, now)
         if start.is_started:
-            start.may_restart, start.progress.rechecks, start.progress.next_try = True, 0, now
+            start.may_restart = True
+            start.progress.rechecks = 0
+            start.progress.next_try = now
 
     def retain_schedules(self, schedules: Collection[Address]) -> None:
         """Stop tracking the schedules that are not in `schedules`. Starts that are already in progress are kept."""

@@ -119,7 +119,8 @@ class EventReader:
                     self.on_long_events(overview, unreported)
                     reported = unreported[-1]
                 if catch_up is None or (catch_up.done() and resyncs != self._resyncs):
-                    resyncs, track = self._resyncs, partial(self._track_old_events, overview, first)
+                    resyncs = self._resyncs
+                    track = partial(self._track_old_events, overview, first)
                     catch_up = group.create_task(
                         retry_forever(track, what="old events", schedule=str(schedule))
                     )

@@ -106,7 +106,8 @@ class FailedExecutions:
 
 def _list_unmade_owed_calls(run: EventRun) -> list[str]:
     """Return the owed phases without a result. In a failed execution, a skipped phase was ruled out."""
-    state, definition = run.state, run.definition
+    state = run.state
+    definition = run.definition
     return [
         phase.name
         for index, phase in zip(map(PhaseIndex, count()), definition.phases, strict=False)

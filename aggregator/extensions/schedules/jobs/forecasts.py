@@ -178,7 +178,8 @@ class RenewalFunds:
                 age_s = LOW_DEPOSIT_AGE_S if low else ACCOUNT_AGE_S
             except FORECAST_ERRORS as error:
                 log.info("a renewal account could not be read", creator=str(creator), detail=str(error))
-                low, age_s = readings[creator].low, MIN_AGE_S
+                low = readings[creator].low
+                age_s = MIN_AGE_S
             readings[creator] = readings[creator]._replace(due_at=now + age_s, low=low)
 
     async def _read(self, creator: Address, streams: list[CoveredStream]) -> LowAccount | None:
@@ -249,10 +250,12 @@ class ScheduleNeeds:
         # Unreadable workflows must not use up every poll's reads.
         outdated.sort(key=lambda key: known[key].read_at if key in known else float("-inf"))
         for key in outdated[:MAX_READS_PER_POLL]:
-            needs, ttl_s = known[key].needs if key in known else [], RETRY_S
+            needs = known[key].needs if key in known else []
+            ttl_s = RETRY_S
             try:
                 if workflow := await self.source.chain.latest_workflow(*key):
-                    needs, ttl_s = list(needs_to_start(workflow)), WORKFLOW_TTL_S
+                    needs = list(needs_to_start(workflow))
+                    ttl_s = WORKFLOW_TTL_S
             except FORECAST_ERRORS as error:
                 log.info("a scheduled workflow could not be read", creator=str(key[0]), detail=str(error))
             known[key] = _Known(counts[key[1]], loop_time(), loop_time() + ttl_s, needs)

@@ -239,7 +239,8 @@ class RenewalWork(Work[DueRenewal]):
         }
 
     async def _list_streams(self) -> dict[Stream, list[_Running]]:
-        attempts, streams = list(self.phases.attempts.values()), dict[Stream, list[_Running]]()
+        attempts = list(self.phases.attempts.values())
+        streams = dict[Stream, list[_Running]]()
         self._known = {attempt: self._known[attempt] for attempt in attempts if attempt in self._known}
         for attempt in attempts:
             if attempt not in self._known:
@@ -255,10 +256,8 @@ class RenewalWork(Work[DueRenewal]):
         if attempt.terms is not None:
             return None  # A stream is never speculative.
         started = attempt.work.started
-        execution_id, terms = (
-            started.execution_id,
-            None if attempt.driver is None else attempt.driver.session.terms,
-        )
+        execution_id = started.execution_id
+        terms = None if attempt.driver is None else attempt.driver.session.terms
         if terms is not None and (terms.is_declined or not terms.phase.is_stream):
             return None
         execution = self.source.history.executions.get(execution_id) or await self.source.chain.execution(
@@ -344,7 +343,8 @@ class RenewalWork(Work[DueRenewal]):
             driver = running.attempt.driver
             if driver is None or (health := driver.stream_health()) is None:
                 return None
-            is_stalled, terms = health["state"] in STOPPED_REASONS, driver.session.terms
+            is_stalled = health["state"] in STOPPED_REASONS
+            terms = driver.session.terms
             # A restart would discard an alarm that is about to act.
             if not is_stalled and (stream.starter is None or "alarm" in health):
                 return None
@@ -429,7 +429,8 @@ class RenewalWork(Work[DueRenewal]):
                 schedule = item.stream.starter if error.error_name == "NotWatching" else None
                 self._paused_until[schedule or item.stream.creator] = self.now + REVERT_BACKOFF_S
             raise
-        item.is_sent_here, item.obstacle = True, ""
+        item.is_sent_here = True
+        item.obstacle = ""
         item.progress.mark_done(self.now)
         log.info("renewed a stream", gas_used=receipt.gas_used, **self.log_fields(item))
 
@@ -444,7 +445,8 @@ class RenewalWork(Work[DueRenewal]):
 
     async def _would_disarm(self, running: _Running) -> bool:
         """Return True if a watcher still works, and its restart would run an untrusted version. Raises ChainError."""
-        driver, chain = running.attempt.driver, self.source.chain
+        driver = running.attempt.driver
+        chain = self.source.chain
         health = None if driver is None else driver.stream_health()
         is_stalled = health is not None and health["state"] in STOPPED_REASONS
         if is_stalled or self.tables.rejects_results({running.table}, chain.chain_id):

@@ -57,12 +57,15 @@ class Room(NamedTuple):
 
 def count_room(overview: ScheduleOverview, funding: Funding) -> Room:
     """Return the room for an event schedule's starts at the current gas price. It errs on the low side."""
-    usage, limits, priced = overview.usage, overview.limits, apply_funding(overview, funding)
+    usage = overview.usage
+    limits = overview.limits
+    priced = apply_funding(overview, funding)
     if usage is None or limits is None:
         return Room()
     left_wei = max(0, limits.per_day_wei - overview.spent_today_wei)
     if overview.sponsor is None or funding.terms is None:
-        left_wei, start_wei = min(left_wei, overview.balance_wei + funding.credit_wei), priced.start_wei or 0
+        left_wei = min(left_wei, overview.balance_wei + funding.credit_wei)
+        start_wei = priced.start_wei or 0
         return Room(min(limits.runs, _count_payments(left_wei, start_wei)))
     own = min(limits.runs, _count_payments(left_wei, priced.counted_wei))
     return Room(own, _count_locks(overview.sponsor, funding, funding.terms, usage))
@@ -75,9 +78,11 @@ def _count_payments(funds_wei: int, payment_wei: int) -> float:
 def _count_locks(account: PayerAccount, funding: Funding, terms: Terms, usage: Usage) -> int:
     """Count the starts that pass `VaultStarts._check` in a row without the overdraft, which depends on more reads."""
     base_fee = max(0, usage.gas_price_wei - usage.tip_wei) * NEXT_BASE_FEE_PERMILLE // 1_000
-    phases, lock_price = len(funding.definition.phases), terms.lock_price_wei(base_fee)
+    phases = len(funding.definition.phases)
+    lock_price = terms.lock_price_wei(base_fee)
     price = min(lock_price, base_fee + refunded_tip(base_fee) + LOWEST_REFUNDED_TIP_WEI)
-    results_gas, fees_wei = phases * LOCKED_RESULT_GAS, funding.fee_wei - phases * terms.gas_deposit
+    results_gas = phases * LOCKED_RESULT_GAS
+    fees_wei = funding.fee_wei - phases * terms.gas_deposit
     lock_wei = max(0, fees_wei) + results_gas * lock_price + RUNNING_UNIT_WEI
     by_balance = account.balance // (lock_wei + LOCKED_START_GAS * lock_price)
     by_running = (account.budget - account.running) // lock_wei
@@ -149,10 +154,13 @@ class StartBudget:
 
     def _count_pending(self, schedule: Address, before: DueStart | None = None) -> int:
         """Count the other starts that this node is sending, and the earlier ones that any aggregator may send now."""
-        count, is_earlier, soon = 0, True, loop_time() + self._hold_s
+        count = 0
+        is_earlier = True
+        soon = loop_time() + self._hold_s
         for other in self.starts.by_schedule.get(schedule, {}).values():
             is_earlier &= other is not before
-            is_held, progress = self._is_held.get(other.occurrence), other.progress
+            is_held = self._is_held.get(other.occurrence)
+            progress = other.progress
             is_sending = is_held is False and progress.is_in_flight
             # A start that has an execution is held only if it needs a restart.
             is_wanted = is_held is True if other.is_started else not self._has_execution(other.occurrence)

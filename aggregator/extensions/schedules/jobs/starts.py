@@ -334,7 +334,8 @@ class StartWork(Work[DueStart]):
 
         The group is either the schedules that workflow creators own, or the schedules that third parties own.
         """
-        poll_token, offset = await self._wait_for_change(), 0
+        poll_token = await self._wait_for_change()
+        offset = 0
         while True:
             now = None if self.head is None else self.head.timestamp
             known = rank_schedules(
@@ -376,7 +377,8 @@ class StartWork(Work[DueStart]):
     ) -> dict[Address, Skip | None]:
         if now is None or not due:
             return {}
-        streaming, addresses = self.find_streaming(), (overview.schedule for overview in due)
+        streaming = self.find_streaming()
+        addresses = (overview.schedule for overview in due)
         running = {address: streaming[address] for address in addresses if address in streaming}
         return await self._stream_skips.find(running, now)
 
@@ -433,7 +435,8 @@ class StartWork(Work[DueStart]):
 
     async def process_item(self, start: DueStart) -> None:
         """Simulate the start and send it if the simulation succeeds."""
-        occurrence, schedule = start.occurrence, start.occurrence.schedule
+        occurrence = start.occurrence
+        schedule = start.occurrence.schedule
         began_at = self.now
         if await self._budget.still_holds(start):
             return
@@ -505,7 +508,8 @@ class StartWork(Work[DueStart]):
         return (await chain.head()).timestamp <= block.timestamp + life_s
 
     def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
-        occurrence, before = start.occurrence, start.progress.error
+        occurrence = start.occurrence
+        before = start.progress.error
         if refusal.is_over:
             if not start.is_started:
                 self._obstacles.pop(occurrence.schedule, None)
@@ -574,7 +578,8 @@ class StartWork(Work[DueStart]):
                 for due in self.starts.by_schedule.get(overview.schedule, {}).values()
                 if not due.is_started
             )
-            first, skip = next(waiting, None), self._current_skip(overview.schedule)
+            first = next(waiting, None)
+            skip = self._current_skip(overview.schedule)
             stands = overview if skip is None else replace(overview, next_at=skip.next_at)
             error = "" if first is None else self._start_error(first)
             found.append(
@@ -636,7 +641,8 @@ class StartWork(Work[DueStart]):
 
 def _has_more_funds(overview: ScheduleOverview, before: ScheduleOverview) -> bool:
     """Return True after a top-up, a raised or renewed budget, a released lock or a change of who pays."""
-    account, earlier = overview.sponsor, before.sponsor
+    account = overview.sponsor
+    earlier = before.sponsor
     if account is None or earlier is None:
         return account != earlier or overview.balance_wei > before.balance_wei
     return (

@@ -82,7 +82,8 @@ class ActionRelayer:
                         self._submit(claim)
 
     def _collect_ticks(self) -> None:
-        state, watch = self.coalition.ledger.latest_block.state, watch_workflow()
+        state = self.coalition.ledger.latest_block.state
+        watch = watch_workflow()
         threshold = watch.definition.phases[0].consensus_threshold
         for execution_id, execution in state.executions.items():
             if state.workflows[execution.workflow_id].definition_hash != watch.definition_hash:
@@ -93,9 +94,11 @@ class ActionRelayer:
 
     def _prove(self, claim: Claim) -> StreamProof | None:
         """Return a proof with all available signatures, or None for an idle or malformed value."""
-        slot, executions = claim.slot, self.coalition.ledger.latest_block.state.executions
+        slot = claim.slot
+        executions = self.coalition.ledger.latest_block.state.executions
         try:
-            signed, number = StreamValue.decode(claim.result), list(executions).index(slot.execution_id) + 1
+            signed = StreamValue.decode(claim.result)
+            number = list(executions).index(slot.execution_id) + 1
         except ValueError:
             return None
         if not signed.value or (certificate := self.coalition.build_certificate(claim)) is None:
@@ -106,7 +109,8 @@ class ActionRelayer:
         )
 
     def _submit(self, claim: Claim) -> None:
-        ledger, proof = self.coalition.ledger, self._proofs[claim]
+        ledger = self.coalition.ledger
+        proof = self._proofs[claim]
         if self.random.random() < FORGE_PROBABILITY:
             false = falsify_action(claim.result, claim.slot.observation_slot, ledger)
             proof = self._prove(claim._replace(result=false)) or proof

@@ -84,7 +84,8 @@ class FeeAttacker:
                 self.ledger.try_send(call, self.account)
 
     def _find_attacks(self) -> Iterator[tuple[str, CallContract]]:
-        state, vault = self.ledger.latest_block.state, VaultReader(MemoryChain(self.ledger), AT_COST_VAULT)
+        state = self.ledger.latest_block.state
+        vault = VaultReader(MemoryChain(self.ledger), AT_COST_VAULT)
         for execution, escrow in state.at_cost.escrows.items():
             for index in escrow.result_times:
                 started = state.executions[execution].phase(index).started
@@ -256,7 +257,8 @@ class ByzantineAggregator:
 
     def _series_messages(self, target: Target, schedule: TickSchedule) -> Iterator[Message]:
         """Yield the latest tick's certificate and a series proposal, even if the series has not finished."""
-        slot, coalition = target.request.slot, self.coalition
+        slot = target.request.slot
+        coalition = self.coalition
         terms = target.request.operator_set, target.request.inputs_hash
         claims = coalition.certifiable_claims(slot.execution_id, slot.phase_index, target.threshold)
         by_tick = {
@@ -267,7 +269,8 @@ class ByzantineAggregator:
         ticks = tuple(filter(None, (coalition.certified_tick(by_tick[tick]) for tick in sorted(by_tick))))
         if ticks:
             yield TickCertificate(slot, *terms, ticks[-1])
-        kept, length = ticks[-1:] if schedule.keeps_latest else ticks, schedule.tick_count
+        kept = ticks[-1:] if schedule.keeps_latest else ticks
+        length = schedule.tick_count
         if schedule.until and ticks:
             # Any certified value may pose as an alarm, or as the evidence that there was none.
             kept = (self.random.choice(ticks),)
@@ -278,7 +281,8 @@ class ByzantineAggregator:
 
     def _next_leader_slot(self, target: Target) -> Slot:
         """Return the slot of the next round that this aggregator leads, which may be the current round."""
-        aggregators, slot = self.coalition.ledger.latest_block.state.aggregators, target.request.slot
+        aggregators = self.coalition.ledger.latest_block.state.aggregators
+        slot = target.request.slot
         first = round_at(self.clock() - target.opened_at, target.length_s)
         if target.request.certified is not None:
             first = FIRST_SPECULATIVE_ROUND
@@ -291,7 +295,9 @@ class ByzantineAggregator:
 
     def _build_proposal(self, target: Target) -> Message | None:
         """Propose a random selection of honest observations together with the coalition's own."""
-        request, coalition, own = target.request, self.coalition, self._next_leader_slot(target)
+        request = target.request
+        coalition = self.coalition
+        own = self._next_leader_slot(target)
         seen = coalition.observations[observation_slot_of(own)]
         honest = [
             observed.observation for operator, observed in seen.items() if operator not in coalition.operators

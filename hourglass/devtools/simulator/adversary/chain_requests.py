@@ -45,7 +45,8 @@ def find_targets(coalition: Coalition, sender: Address, now: float) -> Iterator[
             yield from _speculative_targets(coalition, execution, sender)
     for task_hash, task_state in state.tasks.items():
         if task_state.status_at(ledger.head.timestamp) is TaskStatus.CREATED:
-            task, slot = task_state.created, task_slot(ledger.home.chain_id, MAILBOX, task_hash)
+            task = task_state.created
+            slot = task_slot(ledger.home.chain_id, MAILBOX, task_hash)
             terms = task.operator_set, task.reference_timestamp, inputs_hash(task.payload, ())
             request = PhaseRequest(slot, *terms, task.payload, (), None, (), sender)
             yield Target(request, task_state.threshold or BasisPoints(0), task_state.created_at, 0)
@@ -54,8 +55,10 @@ def find_targets(coalition: Coalition, sender: Address, now: float) -> Iterator[
 def _open_phase_targets(
     ledger: Ledger, execution: ExecutionState, index: PhaseIndex, sender: Address, now: float
 ) -> Iterator[Target]:
-    state, phase = ledger.latest_block.state, execution.phase(index)
-    definition, started = state.workflows[execution.workflow_id].definition.phases[index], phase.started
+    state = ledger.latest_block.state
+    phase = execution.phase(index)
+    definition = state.workflows[execution.workflow_id].definition.phases[index]
+    started = phase.started
     assert started is not None
     slot = phase_slot(ledger.home.chain_id, ledger.home.state_machine, started)
     terms = started.operator_set, started.reference_timestamp, started.inputs_hash
@@ -81,12 +84,15 @@ def _speculative_targets(
     """Yield the phases that can be attacked before they start. Each dependency of such a phase has completed or has
     enough signatures for a certificate.
     """
-    state, home = coalition.ledger.latest_block.state, coalition.ledger.home
-    workflow, execution_id = state.workflows[execution.workflow_id], execution.execution_id
+    state = coalition.ledger.latest_block.state
+    home = coalition.ledger.home
+    workflow = state.workflows[execution.workflow_id]
+    execution_id = execution.execution_id
     results: dict[PhaseIndex, bytes] = {}
     certified_claims: dict[PhaseIndex, Claim] = {}
     for number, definition in enumerate(workflow.definition.phases):
-        index, threshold = PhaseIndex(number), definition.consensus_threshold
+        index = PhaseIndex(number)
+        threshold = definition.consensus_threshold
         phase = execution.phase(index)
         if phase.completed is not None:
             results[index] = phase.completed.result

@@ -270,7 +270,8 @@ class Coalition:
 
     def certified_tick(self, claim: Claim) -> CertifiedTick | None:
         """Build a certified tick from the signatures that are available for the claim."""
-        table, certificate = self._find_operator_table(claim), self.build_certificate(claim)
+        table = self._find_operator_table(claim)
+        certificate = self.build_certificate(claim)
         if table is None or certificate is None:
             return None
         signers = self._collect_signatures(claim)

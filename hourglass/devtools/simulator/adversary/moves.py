@@ -227,8 +227,10 @@ class Mutator:
     def mutate(self, data: bytes) -> tuple[bytes | None, list[Mutation]]:
         """Mutate a well-formed message once or twice. Return the result (None if dropped) and the mutations."""
         envelope = msgpack.unpackb(data)
-        kind, row = envelope["t"], self._envelope_to_row(envelope)
-        layout, plays = self._fields[kind][()], []
+        kind = envelope["t"]
+        row = self._envelope_to_row(envelope)
+        layout = self._fields[kind][()]
+        plays = []
         for _ in range(1 + (self.random.random() < SECOND_MUTATION_PROBABILITY)):
             play = self._next_mutation(kind)
             changed = self._apply_at_path(play, layout, row, 0)
@@ -260,7 +262,8 @@ class Mutator:
         """
         if depth == len(play.path):
             return self._apply_mutation(play, layout, value)
-        step, above = play.path[depth], play.path[:depth]
+        step = play.path[depth]
+        above = play.path[:depth]
         match layout:
             case Choice(options):
                 leading = [option for option in options if step in dict(child_fields(option))]
@@ -270,7 +273,8 @@ class Mutator:
                     value = self._create_value(play.kind, above, option)
                 return self._apply_at_path(play, option, value, depth)
             case Row(names, members):
-                index, items = names.index(step), list(value)
+                index = names.index(step)
+                items = list(value)
                 items[index] = self._apply_at_path(play, members[index], items[index], depth + 1)
                 return items
             case ListOf(item):

@@ -102,7 +102,9 @@ class TickAdversary:
         return []
 
     def _falsify(self, true: Observation, operator: Address) -> Observation:
-        strategy, value, phase = self._strategy(true.slot), true.observation.value, self._find_phase(true)
+        strategy = self._strategy(true.slot)
+        value = true.observation.value
+        phase = self._find_phase(true)
         if strategy.falsifies_values and phase is not None and sends_calls(phase):
             value = falsify_action(value, true.slot, self.coalition.ledger)
         elif strategy.falsifies_values:
@@ -121,7 +123,8 @@ class TickAdversary:
 
     def on_honest_message(self, data: bytes) -> None:
         """React to an honest operator's message, before any honest node has received it."""
-        observed, aggregator = decode(data), self.coalition.aggregator
+        observed = decode(data)
+        aggregator = self.coalition.aggregator
         if aggregator is None or not isinstance(observed, Observation) or self._find_phase(observed) is None:
             return
         if (delay := self._strategy(observed.slot).proposal_delay) is not None:
@@ -129,7 +132,8 @@ class TickAdversary:
 
     def _propose(self, prompt: Observation, aggregator: Address) -> None:
         """Propose a random quorum of observations, or claim one, to random agents in one of the aggregator's rounds."""
-        slot, listed = prompt.slot, self.coalition.ledger.latest_block.state.aggregators
+        slot = prompt.slot
+        listed = self.coalition.ledger.latest_block.state.aggregators
         first, second = (
             round
             for round in map(Round, range(2 * len(listed)))
@@ -158,8 +162,11 @@ class TickAdversary:
 
         Every honest observation prompts a claim of its own, which splits the operators if they differ.
         """
-        slot, coalition, true = prompt.slot, self.coalition, prompt.observation.value
-        phase, table = self._find_phase(prompt), coalition.find_attempt_table(slot)
+        slot = prompt.slot
+        coalition = self.coalition
+        true = prompt.observation.value
+        phase = self._find_phase(prompt)
+        table = coalition.find_attempt_table(slot)
         if phase is None or table is None:
             return None
         count = (
@@ -180,8 +187,10 @@ class TickAdversary:
 
     def _choose_quorum(self, prompt: Observation) -> tuple[SignedObservation, ...] | None:
         """Choose the coalition's observations and enough honest ones for a quorum. Return None if there are too few."""
-        slot, coalition = prompt.slot, self.coalition
-        phase, table = self._find_phase(prompt), coalition.find_attempt_table(slot)
+        slot = prompt.slot
+        coalition = self.coalition
+        phase = self._find_phase(prompt)
+        table = coalition.find_attempt_table(slot)
         if phase is None or table is None:
             return None
         seen: Mapping[Address, Observation] = coalition.observations[slot]
@@ -241,7 +250,8 @@ def attack_admission(coalition: Coalition, hub: MemoryHub, data: bytes) -> None:
 
 
 def _forge(coalition: Coalition, honest: Message) -> Iterator[Message]:
-    random, slot = coalition.random, honest.slot
+    random = coalition.random
+    slot = honest.slot
     tick = Tick(slot.tick and max(1, slot.tick + random.choice((-1, 0, 0, 1))))
     if isinstance(honest, PhaseRequest):
         yield replace(honest, slot=honest.slot.at_tick(tick), paced=None if honest.paced else 1)

@@ -15,7 +15,8 @@ from hourglass.workflow.identifiers import PhaseIndex
 from messages.types import Attestation, Observation
 
 PHASE = PhaseIndex(0)
-HEADER_BYTES, DEFINITION_BYTES = 13, 32
+HEADER_BYTES = 13
+DEFINITION_BYTES = 32
 MAX_BLOCK_S = 12
 SERVE_WITHIN_S = 45
 """The time for the depth, for a tick that a Byzantine aggregator spoils, for a failover and for a brief fault."""
@@ -63,7 +64,8 @@ class ActionOracle:
         """Check an honest signature of a tick, given the honest observations in its slot."""
         execution_id = signed.slot.execution_id
         if isinstance(signed, Observation):
-            value, header = signed.observation.value, b"\2" + due.to_bytes(8)
+            value = signed.observation.value
+            header = b"\2" + due.to_bytes(8)
             blocks = self._shared_blocks(state.attempt_starts[execution_id, PHASE], due)
             if not value.startswith(header) or value[HEADER_BYTES:] not in map(expected_action, blocks):
                 return "that is not the action of the tick's shared block"
@@ -100,7 +102,8 @@ class ActionOracle:
             getattr(sent.call, "to", None) == FORWARDER and not receipt.succeeded
             for sent, receipt in zip(mined.transactions, mined.receipts, strict=True)
         )
-        queue, now = queue_in(mined.state), mined.header.timestamp
+        queue = queue_in(mined.state)
+        now = mined.header.timestamp
         made = queue.calls[len(queue_in(parent.state).calls) :]
         ticks = [(log.topics[1], int.from_bytes(log.data)) for log in mined.logs if log.emitter == FORWARDER]
         problems = [problem for tick in ticks for problem in self._check_action(*tick, now)]
@@ -130,7 +133,9 @@ class ActionOracle:
     def check_liveness(self, calm_since: float) -> Iterator[str]:
         """Yield a violation if a call that would succeed waited too long, while an execution of the calm ticked."""
         ledger = self.history.ledger
-        periods, due_since, calls = list(_tick_periods(ledger.latest_block.state, calm_since)), None, 0
+        periods = list(_tick_periods(ledger.latest_block.state, calm_since))
+        due_since = None
+        calls = 0
         for block in ledger.stored_blocks(0, ledger.head.number) if periods else ():
             now = block.header.timestamp
             if not any(now in period for period in periods):

@@ -66,7 +66,8 @@ def trigger_events_in_block(mined: MinedBlock, state_machine: Address) -> list[T
                 done.total_weight,
                 done.submitter,
             )
-            place, data = position(logged.tx_hash, logged.log_index), abi.encode(PHASE_COMPLETED_DATA, fields)
+            place = position(logged.tx_hash, logged.log_index)
+            data = abi.encode(PHASE_COMPLETED_DATA, fields)
             found.append(TriggerEvent(state_machine, logged.tx_hash, place, topics, data))
     return found
 

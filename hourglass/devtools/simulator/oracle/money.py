@@ -21,7 +21,8 @@ from hourglass.testing.fakes.chain.schedule_state import RENEWALS
 from hourglass.workflow.identifiers import Address, ExecutionId
 from messages.types import Attestation
 
-DAY_S, BASIS_POINTS = 86_400, 10_000
+DAY_S = 86_400
+BASIS_POINTS = 10_000
 REACTION_S = 40
 """The seconds without heavy faults after which a due settlement or renewal counts as missed."""
 
@@ -87,7 +88,8 @@ class Books:
                     self._add_renewal(mined, to, renewed)
 
     def _add_renewal(self, mined: MinedBlock, account: Address, renewed: dict[str, Any]) -> None:
-        execution, spent_wei = renewed["executionId"], renewed["spent"]
+        execution = renewed["executionId"]
+        spent_wei = renewed["spent"]
         self.renewals.append(
             Renewal(account, mined.header.timestamp, execution, renewed["referenceTimestamp"], spent_wei)
         )
@@ -189,7 +191,8 @@ class MoneyOracle:
 
     def check_block(self, mined: MinedBlock) -> None:
         """Audit the chain up to this block, if the block changed the vault or a renewal account."""
-        parent, state = self.ledger.get_block(mined.header.number - 1), mined.state
+        parent = self.ledger.get_block(mined.header.number - 1)
+        state = mined.state
         if parent is None or (
             parent.state.fees is state.fees and parent.state.renewal_accounts is state.renewal_accounts
         ):
@@ -205,7 +208,8 @@ class MoneyOracle:
     def _check_limits(self, books: Books, state: ContractState) -> Iterator[str]:
         """Check that payers paid only for signed ticks and allowed gas, and within their daily limits."""
         for execution, payments in books.payments.items():
-            rate, payer = state.fees.bills[execution].rate, state.executions[execution].initiator
+            rate = state.fees.bills[execution].rate
+            payer = state.executions[execution].initiator
             for_gas = [payment.amount for payment in payments if payment.account in state.aggregators]
             if max(for_gas, default=0) > rate.gas_allowance:
                 yield f"{short_id(execution)} reimbursed a call above its gas allowance of {rate.gas_allowance} wei."
@@ -234,7 +238,8 @@ class MoneyOracle:
 
         Call this method once every execution has ended and every share has been claimed.
         """
-        books, state = Books.read(self.ledger, self.ledger.head.number), self.ledger.latest_block.state
+        books = Books.read(self.ledger, self.ledger.head.number)
+        state = self.ledger.latest_block.state
         for violation in (
             *_check_refunds(books, state),
             *self._check_settlements(books, state, calm_since),
@@ -368,7 +373,8 @@ def newest_table(state: ContractState, original: ExecutionId) -> int:
 
 def is_on_chain(state: ContractState, certified: CertifiedTick) -> bool:
     """Return False if a reorg has restarted the tick's attempt at another time or under another table."""
-    execution, phase = certified.stream.execution, certified.stream.phase
+    execution = certified.stream.execution
+    phase = certified.stream.phase
     started = state.executions[execution].phase(phase).started
     return started is not None and (certified.started_at, certified.table) == (
         state.attempt_starts[execution, phase].at,

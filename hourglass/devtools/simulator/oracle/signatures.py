@@ -58,7 +58,8 @@ from hourglass.workflow.phases import PhaseType
 from messages.types import Attestation, Observation
 
 Signed = Observation | Attestation
-SPECULATIVE_ROUND, SPECULATIVE_TICK = 2**31, 2**32 - 1
+SPECULATIVE_ROUND = 2**31
+SPECULATIVE_TICK = 2**32 - 1
 HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
 MAX_READ_TO_SIGN_S = 2.5
 """The longest time that may pass between an operator's read of the chain and its signature, if no fault affects the
@@ -171,7 +172,8 @@ class Oracle:
         """Check a signature that is made now against the recorded history, without recording it."""
         now = self.clock()
         is_slow = now - self.epoch - self.fault_exposure[signed.operator].slow_at < RECOVERY_S
-        slot, machine_settings = signed.slot, self.history.ledger.home
+        slot = signed.slot
+        machine_settings = self.history.ledger.home
         heads = list(self.history.heads_since(-inf if is_slow else now - MAX_READ_TO_SIGN_S))
         heads += self._outdated_stream_heads(signed, now)
         contract = {ContractKind.TASK: MAILBOX, ContractKind.REPORT: REPORTS}.get(
@@ -250,7 +252,8 @@ class Oracle:
     # ── Phases ────────────────────────────────────────────────────────────────────────────────────────
 
     def _check_phase(self, signed: Signed, head: RecordedBlock) -> str | None:
-        slot, state = signed.slot, head.mined.state
+        slot = signed.slot
+        state = head.mined.state
         execution = state.executions.get(slot.execution_id)
         if execution is None or execution.status is not ExecutionStatus.RUNNING:
             return "the execution is not running"
@@ -305,7 +308,8 @@ class Oracle:
         dependencies may get.
         """
         state = head.mined.state
-        workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
+        workflow = state.workflows[execution.workflow_id]
+        current = execution.phase(index)
         phases = workflow.definition.phases
         dependencies = phases[index].dependencies
         names = [phases[dependency].name for dependency in dependencies]
@@ -335,7 +339,8 @@ class Oracle:
         """
         if (completed := execution.phase(index).completed) is not None:
             return [completed.result]
-        machine_settings, state = self.history.ledger.home, head.mined.state
+        machine_settings = self.history.ledger.home
+        state = head.mined.state
         phase = state.workflows[execution.workflow_id].definition.phases[index]
         found: list[bytes] = []
         for terms in self._possible_attempt_parameters(head, execution, index):
@@ -370,7 +375,8 @@ class Oracle:
         phase: PhaseDefinition,
     ) -> bool:
         """Return True if these honest operators and all Byzantine ones reach the phase's threshold."""
-        table, signers = state.table(*pinned), {*honest, *self.byzantine}
+        table = state.table(*pinned)
+        signers = {*honest, *self.byzantine}
         members = () if table is None else table.operators
         signed = sum(member.weights[0] for member in members if member.address in signers)
         total = sum(member.weights[0] for member in members)
@@ -434,7 +440,8 @@ class Oracle:
     ) -> str | None:
         if _is_speculative(signed):
             return "a CONTINUOUS phase can't be signed speculatively"
-        slot, ticks = signed.slot, _tick_timetable(state, signed.slot)
+        slot = signed.slot
+        ticks = _tick_timetable(state, signed.slot)
         assert ticks is not None
         is_counted = phase.is_stream and slot.tick
         if is_counted and isinstance(signed, Attestation) and not self._has_honest_count(signed):
@@ -444,7 +451,8 @@ class Oracle:
             return self.actions.check_tick(signed, state, ticks.timestamp(slot.tick), observed)
         if slot.tick:
             value = signed.observation.value if isinstance(signed, Observation) else signed.result
-            alarm, stop = alarm_tick(phase.name, execution.payload), value.startswith(b"\1")
+            alarm = alarm_tick(phase.name, execution.payload)
+            stop = value.startswith(b"\1")
             if stop and (alarm is None or slot.tick < alarm):
                 return "it stops the series without an honest vote"
             if slot.tick > ticks.total or not value.startswith(tick_header(phase, ticks, slot.tick, stop)):
@@ -469,7 +477,8 @@ class Oracle:
 
     def _has_honest_count(self, signed: Attestation) -> bool:
         """Return True if a stream's value counts one more than honest operators observed, or signed for a tick."""
-        slot, count = signed.slot.observation_slot, stream_value_count(signed.result)
+        slot = signed.slot.observation_slot
+        count = stream_value_count(signed.result)
         observed = [
             min(stream_value_count(each.observation.value) + 1, slot.tick)
             for each in self._observations[slot]
@@ -506,7 +515,8 @@ class Oracle:
 
     def _check_tick_timing(self, signed: Signed, heads: list[RecordedBlock]) -> str | None:
         """Check that no tick is observed before its timestamp, and no series is signed before its last tick."""
-        now, is_series = self.clock(), isinstance(signed, Attestation) and signed.slot.tick == 0
+        now = self.clock()
+        is_series = isinstance(signed, Attestation) and signed.slot.tick == 0
         if not (is_series or isinstance(signed, Observation)):
             return None
         timetables = [

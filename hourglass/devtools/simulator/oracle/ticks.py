@@ -41,7 +41,8 @@ LED_TICKS_LABEL = "ticks that an honest aggregator led and had to certify"
 ALARMS_LABEL = "alarms that had to stop their series"
 
 
-STREAM, ACTION = PhaseIndex(0), PhaseIndex(1)
+STREAM = PhaseIndex(0)
+ACTION = PhaseIndex(1)
 NOTICED_WITHIN_S = 4 * KEEPER_INTERVAL_S
 """An alarm that lasts this long must end its stream. Brief faults and a Byzantine aggregator can spoil some ticks."""
 OUTCOME_LABELS = {
@@ -127,7 +128,8 @@ class TickOracle:
         leaders = sorted(state.aggregators, key=lambda aggregator: keccak(prefix + aggregator))
 
         def is_required(tick: Tick) -> bool:
-            leader, due_at = leaders[tick % len(leaders)], ticks.timestamp(tick)
+            leader = leaders[tick % len(leaders)]
+            due_at = ticks.timestamp(tick)
             if leader in self.byzantine_aggregators:
                 return False
             noticed_at = self._block_time(start.block + self.aggregator_confirmations[leader]) + STARTUP_S

@@ -46,7 +46,8 @@ class TickTimetable(NamedTuple):
         length_s = deadline - started_at
         if phase.is_stream:
             # The last quarter, at most a minute, is left for the result.
-            updates, length_s = 0, length_s - min(60, length_s // 4)
+            updates = 0
+            length_s = length_s - min(60, length_s // 4)
         fitting = len(range(0, length_s, interval_s))
         return cls(started_at, interval_s, min(updates or fitting, fitting))
 
@@ -178,7 +179,8 @@ def _require_total(ticks: TickTimetable, total: int) -> None:
 def parse_columns(data: bytes) -> dict[bytes, list[bytes]]:
     """Parse a key list and the columns of 8-byte numbers after it. Return each ID's numbers, still encoded."""
     end = 4 + int.from_bytes(data[:4], "big")
-    ids, offset = [], 4
+    ids = []
+    offset = 4
     while offset < end:
         key = data[offset + 1 : offset + 1 + (data[offset] or 32)]
         ids.append(keccak(key) if data[offset] else key)

@@ -35,7 +35,8 @@ from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, 
 GWEI = 10**9
 RECOUNT_WEI, PAYOUT_WEI = 1_000_000 * 2 * GWEI, 500_000 * 2 * GWEI
 """Upper bounds on the cost of a recount and of a payout, at the gas price of the calm period."""
-AGGREGATORS_BPS, TOLERANCE_BPS = 1_500, 200
+AGGREGATORS_BPS = 1_500
+TOLERANCE_BPS = 200
 COUNTING_S = 130
 """The time in which an aggregator counts and stores the attendance of a result. A crash before that loses it."""
 NOTICE_S = 30
@@ -68,7 +69,8 @@ class VaultOracle:
 
     def open_escrows(self) -> list[ExecutionId]:
         """List the executions that have ended, but still have a lock."""
-        escrows, executions = self._state.at_cost.escrows, self._state.executions
+        escrows = self._state.at_cost.escrows
+        executions = self._state.executions
         ended = (key for key in escrows if executions[key].status is not ExecutionStatus.RUNNING)
         return [key for key in ended if escrows[key].fees or escrows[key].gas]
 
@@ -153,7 +155,8 @@ class VaultOracle:
                 stream = StreamId(tick.stream.execution, tick.stream.phase, tick.stream.attempt)
                 if stream.execution not in books.locks or not is_on_chain(state, tick):
                     continue
-                escrow, price = state.at_cost.escrows[stream.execution], self._tick_price(stream)
+                escrow = state.at_cost.escrows[stream.execution]
+                price = self._tick_price(stream)
                 due_at = tick.started_at + (tick.tick - 1) * self._interval_s(stream)
                 is_late = 0 < escrow.ended_at < due_at - NOTICE_S
                 is_charged = (
@@ -184,7 +187,8 @@ class VaultOracle:
     def _check_shares(self, pool: PoolBooks, payout: Entry) -> Iterator[str]:
         """Check that each operator got at most its share, and at least the part for work that it provably did."""
         table = self._table(pool.table.operator_set_id, pool.table.reference_timestamp)
-        fees, proven = _fees_of(pool), self._proven_fees(pool, table)
+        fees = _fees_of(pool)
+        proven = self._proven_fees(pool, table)
         protocol_bps = self._state.at_cost.terms[-1].protocol_bps
         # Renewals pay the aggregators no share.
         most = fees * (BASIS_POINTS - protocol_bps) // BASIS_POINTS + len(pool.fees)
@@ -219,7 +223,8 @@ class VaultOracle:
 
     def _has_sample(self, pool: PoolBooks, payout: Entry) -> bool:
         """Return True if the payout's sender has seen most of each kind of work. Doubt favours the operator."""
-        sender, phases = payout.transaction.sender, list[bool]()
+        sender = payout.transaction.sender
+        phases = list[bool]()
         runs = [run for run in self.ticks.runs if run.account == sender]
         seen = {
             (tick.stream, tick.tick) for run in self.ticks.runs if run.account == sender for tick in run.ticks

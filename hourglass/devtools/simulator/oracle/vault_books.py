@@ -64,7 +64,8 @@ def _initiator_of(locked: Entry) -> Address:
 
 def is_from_balance(locked: Entry) -> bool:
     """Return True if a start sent no ether: either a sponsor paid, or the initiator's own balance."""
-    call, initiator = locked.transaction.call, _initiator_of(locked)
+    call = locked.transaction.call
+    initiator = _initiator_of(locked)
     return not call.value_wei if isinstance(call, ExecuteWorkflow) else locked.fields["payer"] != initiator
 
 
@@ -100,7 +101,8 @@ class VaultBooks:
 
     def add(self, entry: Entry) -> None:
         """Add the chain's next event."""
-        name, fields = entry.name, entry.fields
+        name = entry.name
+        fields = entry.fields
         self.counts[name] += 1
         match name:
             case "TermsSet":
@@ -140,8 +142,10 @@ class VaultBooks:
                 self.pools[fields["pool"]].payout = entry
 
     def _add_fees(self, entry: Entry) -> None:
-        fields, state = entry.fields, entry.mined.state
-        execution, index = state.executions[fields["executionId"]], fields["phaseIndex"]
+        fields = entry.fields
+        state = entry.mined.state
+        execution = state.executions[fields["executionId"]]
+        index = fields["phaseIndex"]
         started = execution.phase(index).started
         assert started is not None
         stream = StreamId(execution.execution_id, index, fields.get("attempt", started.attempt))
@@ -177,7 +181,8 @@ class VaultBooks:
 
     def _may_be_quiet(self, start: Entry) -> bool:
         """Return False for the payer's own start, and if the initiator has already locked a budget today."""
-        payer, initiator = Address(start.fields["payer"]), _initiator_of(start)
+        payer = Address(start.fields["payer"])
+        initiator = _initiator_of(start)
         locked: int = sum(
             lock.fields["amount"]
             for lock in self.locks_from_balance(payer)

@@ -186,7 +186,8 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
 
     async def _explain_gas(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
         """Replace the error's text if the consumer would accept the result with more gas."""
-        execution_id, index = arguments.execution_id, arguments.phase_index
+        execution_id = arguments.execution_id
+        index = arguments.phase_index
         execution = await self.chain.execution(execution_id)
         phase = await self.chain.phase(execution_id, index)
         workflow = execution and await self.chain.workflow(execution.workflow_id)

@@ -24,7 +24,8 @@ from hourglass.workflow.streams.feed_updates import TimedPrice
 if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
 
-STREAM_FORWARDER, RESULT_FORWARDER = "StreamForwarder", "ResultForwarder"
+STREAM_FORWARDER = "StreamForwarder"
+RESULT_FORWARDER = "ResultForwarder"
 EARLIER_FORWARDERS = Build(STREAM_FORWARDER, "4362441f"), Build(RESULT_FORWARDER, "4362441f")
 IGNORING_FALSE = *EARLIER_FORWARDERS, Build(STREAM_FORWARDER, "e86bcb3c"), Build(RESULT_FORWARDER, "e86bcb3c")
 """The builds that count a token's call as made although it returned false."""

@@ -32,7 +32,9 @@ if TYPE_CHECKING:
 
 SEARCH_STEPS = 6
 """The simulations that narrow a range of 500,000 to 10 million gas down to 5 %."""
-WINDOW_S, MAX_DIAGNOSES, MAX_CONSUMERS = 300.0, 4, 4_096
+WINDOW_S = 300.0
+MAX_DIAGNOSES = 4
+MAX_CONSUMERS = 4_096
 
 
 @dataclass(slots=True)
@@ -59,7 +61,8 @@ async def explain_result_gas(
 ) -> str:
     """Estimate a deliveries contract's call with a `CertifiedResult`. A destination chain needs its report too."""
     execution, _, workflow, creator, name, _, _, _, phase, *_, result = certified
-    command, overrides = f"hourglass workflow deliver 0x{execution.hex()} {phase}", []
+    command = f"hourglass workflow deliver 0x{execution.hex()} {phase}"
+    overrides = []
     if report:
         # `RemoteDeliveries` answers `startsFor` and `definitionOf` only during a delivery, so a mock replaces it.
         definition = op("mstore", 0, int.from_bytes(report[-2 * WORD_BYTES : -WORD_BYTES]))
@@ -98,7 +101,9 @@ async def explain_action_gas(chain: Chain, action: Action) -> str:
         )
 
     with suppress(ChainError):
-        block, low, high = await chain.head(), action.gas_limit, MAX_CONSUMER_GAS
+        block = await chain.head()
+        low = action.gas_limit
+        high = MAX_CONSUMER_GAS
         if await suffices(high) and not await suffices(low):
             for _ in range(SEARCH_STEPS):
                 middle = isqrt(low * high)

@@ -68,7 +68,8 @@ class DeliveryPayments:
             vault.fee_schedule(),
             self.chain.estimate_gas(call, sender, after_pool),
         )
-        price, available = reimbursable_price(quote), 0 if allowance is None else allowance.available
+        price = reimbursable_price(quote)
+        available = 0 if allowance is None else allowance.available
         cap_wei = schedule.max_gas_price_wei
         if at_cost is not None and price * gas > available:
             available = max(available, await self._read_overdraft(at_cost, workflow, call, arguments, sender))

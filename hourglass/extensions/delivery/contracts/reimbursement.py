@@ -182,15 +182,18 @@ class Reimbursements:
         settings = await deposits.target(sponsor, target)
         if not settings.max_gas:
             return Offer(f"No gas deposit on chain {self.chain.chain_id} covers {target}.")
-        account, quote = await deposits.account(sponsor), await self.chain.fees()
+        account = await deposits.account(sponsor)
+        quote = await self.chain.fees()
         own = account if not account.relayers or self.relayer in account.relayers else None
         is_shared = is_feed and len(account.relayers) > 1 and self.relayer in account.relayers
         share = await deposits.feed_share(sponsor, target, self.relayer) if is_shared else None
         reserve = await deposits.reserve(sponsor, target) if is_feed and own else GasReserve()
-        available, action_reserve = account.available if share is None else share.available, 0
+        available = account.available if share is None else share.available
+        action_reserve = 0
         if deposits.is_shareable and reserve.keys == ACTION_KEYS:
             # `updateFeed` itself draws on a forwarder's reserve, so the node counts it among the ordinary funds.
-            available, action_reserve = available + reserve.left, reserve.size
+            available = available + reserve.left
+            action_reserve = reserve.size
             reserve = GasReserve(all_reserves=reserve.all_reserves - reserve.size)
         if account.available and not available:
             terms = Offer("This relayer has spent its half of the gas deposit's daily limit.")

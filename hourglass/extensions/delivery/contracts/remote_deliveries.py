@@ -140,7 +140,8 @@ class EvmRemoteDeliveries(DeployedContract):
         if not gas.may_lack_gas:
             return gas
         ((_, named, _, certified),) = load_contract("Reports").decode_result("reportOf", report)
-        consumer, (_, _, workflow_id, _, _, _, _, _, index, *_) = Consumer(*named[:2]), certified
+        consumer = Consumer(*named[:2])
+        (_, _, workflow_id, _, _, _, _, _, index, *_) = certified
         run = partial(explain_result_gas, self.chain, self.address, consumer, certified, report)
         text = await self._diagnoses.explain((workflow_id, index, consumer), (execution_id, gas.error), run)
         return replace(gas, error=text or gas.error)
@@ -167,8 +168,10 @@ async def open_remote_deliveries(
     async with AsyncExitStack() as stack:
         opened = await open_endpoints(config, stack, monotonic=monotonic, lazy=True)
         rpc = ErrorAdviceRpc(opened, config.advice_for)
-        address, machine = Address.parse(config.state_machine), load_contract("WorkflowStateMachine")
-        sending, scans = await open_sending_endpoint(config, stack), ScanCache(config)
+        address = Address.parse(config.state_machine)
+        machine = load_contract("WorkflowStateMachine")
+        sending = await open_sending_endpoint(config, stack)
+        scans = ScanCache(config)
         # The destination chain has no state machine. This address emits no workflow events, so none are decoded.
         chain = EvmChain(rpc, ChainId(config.chain_id), address, machine, sending=sending, scans=scans)
         chain.max_lag = config.max_lag

@@ -87,7 +87,8 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
 
     async def destinations_of(self, workflow_id: WorkflowId, *later: WorkflowId) -> set[ChainId]:
         """Return the chains on which a version, or one of these later ones, has ever had a consumer, from events."""
-        chain, versions = self.chain, (workflow_id, *later)
+        chain = self.chain
+        versions = (workflow_id, *later)
         first, known = self._destinations.get(versions) or (await chain.start_block(), frozenset())
         destinations = set(known)
         consumer_set = self.contract.event_topic("RemoteConsumerSet"), None if later else workflow_id

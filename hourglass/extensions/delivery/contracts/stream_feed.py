@@ -129,7 +129,8 @@ async def read_prices(
         if can_halt:
             return await _read_guarded_price(chain, feed, offered[SINGLE])
         return await read_feed(chain, feed)
-    read, ids = await reader_at_head(chain, feed, "KeyedFeed"), list(offered)
+    read = await reader_at_head(chain, feed, "KeyedFeed")
+    ids = list(offered)
     with _explaining_failure(chain, feed, "KeyedFeed"):
         prices = [new.price for new in offered.values()]
         values, allowed, payload_hash = await gather_or_cancel(
@@ -173,7 +174,8 @@ def _with_halts(
 
 async def reader_at_head(chain: Chain, feed: Address, name: str) -> Callable[..., Awaitable[Any]]:
     """Return a function that calls a view of the feed at the head block, and returns its value or values."""
-    contract, head = load_contract(name), await chain.head()
+    contract = load_contract(name)
+    head = await chain.head()
 
     async def read(view: str, *arguments: Any) -> Any:
         raw = await chain.call_at_block(feed, contract.encode_call(view, *arguments), head)
@@ -262,7 +264,8 @@ async def read_stored_non_signers(
     verifier, *operator_set = await gather_or_cancel(map(read, ("verifier", "avs", "operatorSetId")))
     if await chain.is_own_verifier(verifier):
         return None
-    read, table = await reader_at_head(chain, verifier, "OperatorTable"), certificate.reference_timestamp
+    read = await reader_at_head(chain, verifier, "OperatorTable")
+    table = certificate.reference_timestamp
     stored = await gather_or_cancel(read("isNonsignerCached", operator_set, table, index) for index in absent)
     return {index for index, is_stored in zip(absent, stored, strict=True) if is_stored}
 

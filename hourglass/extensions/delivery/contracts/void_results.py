@@ -67,7 +67,8 @@ class Response:
 
     async def find_voiding(self, deliveries: Iterable[PastDelivery]) -> PastDelivery | None:
         """Return a delivery for the same need that the operators had not seen, given the deliveries in order."""
-        execution_id, index = self.arguments.execution_id, self.arguments.phase_index
+        execution_id = self.arguments.execution_id
+        index = self.arguments.phase_index
         others = [each for each in deliveries if each.execution != execution_id and each.phase == index]
         if not others or not is_response(self.workflow.definition, self.arguments.result):
             return None
@@ -83,8 +84,10 @@ class Response:
 
     async def _find_first_unseen(self) -> int:
         """Return the first block whose deliveries may have come after the operators had found the need."""
-        execution_id, index = self.arguments.execution_id, self.arguments.phase_index
-        phase, completed = self.workflow.definition.phases[index], self.completed
+        execution_id = self.arguments.execution_id
+        index = self.arguments.phase_index
+        phase = self.workflow.definition.phases[index]
+        completed = self.completed
         started = (await self._read_phase(execution_id, index)).started_block
         if (ended := ended_wait_of(phase)) is not None:
             # The branch does not check its condition again, however long after the wait it runs.
@@ -110,9 +113,11 @@ class Response:
 
     async def _serves_same_need(self, other: PastDelivery) -> bool:
         """Return True if a starter ran one execution after the other. Those that wait together are separate work."""
-        workflow, own_id = self.workflow, self.arguments.execution_id
+        workflow = self.workflow
+        own_id = self.arguments.execution_id
         phase = await self._read_phase(other.execution, other.phase)
-        own, theirs = await self._read_execution(own_id), await self._read_execution(other.execution)
+        own = await self._read_execution(own_id)
+        theirs = await self._read_execution(other.execution)
         if (
             phase.result_hash == keccak(b"")
             or own.payload != theirs.payload

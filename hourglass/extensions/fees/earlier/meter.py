@@ -186,7 +186,9 @@ class Meter(ABC):
 
         A claim's event does not name its attempt, so a stream that was retried is always included.
         """
-        reported, claimed, retried = {}, {}, set()
+        reported = {}
+        claimed = {}
+        retried = set()
         async for event in self._events("PeriodReported", (), first, last):
             reported[key := (event["executionId"], event["phaseIndex"])] = event["block"]
             if event["attempt"] > 1:

@@ -66,11 +66,13 @@ class StreamBill:
     @classmethod
     async def find(cls, vault: FeeVault, execution: ExecutionId) -> "StreamBill | None":
         """Read an execution's bill, or return None if the execution paid this vault for no stream."""
-        meter, chain = await StreamMeter.of_vault(vault), vault.chain
+        meter = await StreamMeter.of_vault(vault)
+        chain = vault.chain
         bill = None if meter is None else await meter.bill(execution)
         if meter is None or bill is None:
             return None
-        streams, phases = [], (await fetch_execution_workflow(chain, execution)).definition.phases
+        streams = []
+        phases = (await fetch_execution_workflow(chain, execution)).definition.phases
         for index, phase in enumerate(phases):
             view = await chain.phase(execution, PhaseIndex(index)) if phase.is_stream else None
             if view is None:
@@ -98,7 +100,8 @@ class StreamBill:
 
     async def summary(self) -> dict[str, object]:
         """Return the bill's totals, as display fields."""
-        amount, rate = self.currency.format_amount, self.bill.rate
+        amount = self.currency.format_amount
+        rate = self.bill.rate
         deposit = await self.meter.deposit(self.execution, self.bill)
         seconds = sum(stream.progress.ticks * stream.progress.interval_s for stream in self.streams)
         price = sum(
@@ -163,7 +166,9 @@ class StreamBill:
 
         Raises ConfigError if the bill cannot be closed yet.
         """
-        amount, rows, close = self.currency.format_amount, list[dict[str, object]](), None
+        amount = self.currency.format_amount
+        rows = list[dict[str, object]]()
+        close = None
         if not self.bill.is_closed:
             deposit = await self.meter.deposit(self.execution, self.bill)
             await self._require_due(deposit.ended_at)
@@ -248,12 +253,14 @@ async def _add_names(shares: PhaseShares, claims: Iterable[EarnedShare]) -> list
 
 async def find_unclaimed(vault: EarlierVault, operator: Address, first: BlockNumber) -> list[EarnedShare]:
     """Return the operator's unclaimed shares of the phases and ticks that were settled from block `first` on."""
-    last, meter = (await vault.chain.head()).number, await StreamMeter.of_vault(vault)
+    last = (await vault.chain.head()).number
+    meter = await StreamMeter.of_vault(vault)
     streams = set() if meter is None else await meter.unclaimed_streams(operator, first, last)
     phases: dict[ExecutionId, list[PhaseIndex]] = {}
     for execution, phase in sorted(await vault.unclaimed_phases(operator, first, last) | streams):
         phases.setdefault(execution, []).append(phase)
-    streaming, claims = {execution for execution, _ in streams}, []
+    streaming = {execution for execution, _ in streams}
+    claims = []
     for execution, indices in phases.items():
         try:
             bill = await StreamBill.find(vault, execution) if execution in streaming else None

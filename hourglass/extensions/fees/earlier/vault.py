@@ -76,7 +76,8 @@ class EarlierVault(FeeVault):
     async def signers(self, execution: ExecutionId, phase: PhaseIndex) -> tuple[Address, ...]:
         """Return the signing addresses of a settled ECDSA phase in ascending order. Empty for any other phase."""
         topics = (self.contract.event_topic("PhaseSigned"), execution, phase.to_bytes(WORD_BYTES, "big"))
-        view, head = await self.chain.phase(execution, phase), await self.chain.head()
+        view = await self.chain.phase(execution, phase)
+        head = await self.chain.head()
         # Older state machines do not record the block in which a phase started.
         first = view.started_block if view and view.started_block else await self.chain.start_block()
         read = partial(self.chain.logs_matching, self.address, topics)
@@ -96,7 +97,8 @@ class EarlierVault(FeeVault):
         self, operator: Address, first: BlockNumber, last: BlockNumber
     ) -> set[tuple[ExecutionId, PhaseIndex]]:
         """Return the phases settled in these blocks that the operator has not claimed, even if it did not sign."""
-        settled, claimed = set(), set()
+        settled = set()
+        claimed = set()
         async for event in self.events("PhaseSettled", first, last):
             if event["pool"]:
                 settled.add((event["executionId"], event["phaseIndex"]))

@@ -71,7 +71,8 @@ def build_create_for_events_call(
     deposit_wei: int,
 ) -> CallContract:
     """Build the call that creates an event schedule, which starts the workflow for each matching event."""
-    terms, factory = (str(creator), workflow, str(event.emitter), event.topics), load_contract("Schedules")
+    terms = (str(creator), workflow, str(event.emitter), event.topics)
+    factory = load_contract("Schedules")
     at_least = event.at_least if isinstance(event, MinimumAmountEvent) else 0
     if at_least:
         data = factory.encode_call("createForEventsFrom", terms, at_least, limits.as_tuple())

@@ -270,7 +270,8 @@ class EvmSchedules(LogBasedSchedules):
 
         Returns an empty string if the start would have succeeded, and None if the RPC endpoint cannot simulate it.
         """
-        first, last = await self.chain.start_block(), (await self.chain.head()).number
+        first = await self.chain.start_block()
+        last = (await self.chain.head()).number
         while first < last:
             middle = BlockNumber((first + last + 1) // 2)
             block = await self.chain.block(middle)
@@ -388,7 +389,8 @@ class EvmSchedules(LogBasedSchedules):
 
     async def _add_consumers(self, workflow: RegisteredWorkflow) -> WorkflowDefinition:
         """Return the definition with the consumers of its results, which a registered definition does not name."""
-        phases, encode = list(workflow.definition.phases), load_contract("Deliveries").encode_call
+        phases = list(workflow.definition.phases)
+        encode = load_contract("Deliveries").encode_call
         indexes = [index for index, phase in enumerate(phases) if not phase.is_stream]
         if self.deliveries is not None and indexes:
             calls = [
@@ -534,7 +536,8 @@ class EvmSchedules(LogBasedSchedules):
     async def latest_runs(self, schedule: Address, count: int) -> tuple[OccurrenceOutcome, ...]:
         """Return the outcomes of a schedule's last `count` occurrences, oldest first. Scans backwards from the head."""
         read = partial(self.chain.logs_matching, schedule, (None,))
-        first, last = await self.chain.start_block(), (await self.chain.head()).number
+        first = await self.chain.start_block()
+        last = (await self.chain.head()).number
         runs: tuple[OccurrenceOutcome, ...] = ()
         async for _, logs in search_in_ranges(read, first, last, newest_first=True):
             runs = decode_runs(logs) + runs

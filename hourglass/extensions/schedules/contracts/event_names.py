@@ -28,10 +28,8 @@ def describe_trigger(emitter: Address, topics: tuple[bytes | None, ...], name: s
     """
     if not is_phase_result_log(topics):
         return f"event of {emitter}"
-    text, trust = (
-        f"result of {name or f'a workflow of {_creator_from_topics(topics)}'}",
-        upstream_trust_of(topics),
-    )
+    text = f"result of {name or f'a workflow of {_creator_from_topics(topics)}'}"
+    trust = upstream_trust_of(topics)
     return text if trust is None else f"{text}, under policy {trust.policy}"
 
 
@@ -68,10 +66,12 @@ async def describe_trigger_with_names(
     if not is_phase_result_log(topics):
         return describe_trigger(emitter, topics)
     creator = _creator_from_topics(topics)
-    machine, contract = chain.for_state_machine(emitter), load_contract("WorkflowStateMachine")
+    machine = chain.for_state_machine(emitter)
+    contract = load_contract("WorkflowStateMachine")
     registered = contract.event_topic("WorkflowRegistered"), None, topics[LOGGED_TOPIC_COUNT]
     read = partial(machine.logs_matching, emitter, registered)
-    first, last = await machine.start_block(), (await machine.head()).number
+    first = await machine.start_block()
+    last = (await machine.head()).number
     pages = 0
     async for _, logs in search_in_ranges(read, first, last, newest_first=True):
         events = [contract.event(list(log.topics), log.data) for log in logs]

@@ -67,7 +67,9 @@ class EventRunReader:
         Raises ChainError.
         """
         assert occurrence.event is not None
-        head, event, found = (await chain.head()).number, occurrence.event, list[FoundRun]()
+        head = (await chain.head()).number
+        event = occurrence.event
+        found = list[FoundRun]()
         for _ in range(MAX_RETRIES + 1):
             starts = await self._find_starts(
                 chain, Occurrence(occurrence.schedule, occurrence.at, event), head
@@ -88,7 +90,8 @@ class EventRunReader:
         An unfinished search returns None too, and continues with the next call. Raises ChainError.
         """
         assert occurrence.event is not None
-        read, pages = started_logs_reader(chain, occurrence.schedule, occurrence.event), 0
+        read = started_logs_reader(chain, occurrence.schedule, occurrence.event)
+        pages = 0
         first = await chain.start_block()
         last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
         async for start, logs in search_in_ranges(read, first, last, newest_first=True):
@@ -104,7 +107,8 @@ class EventRunReader:
     async def _find_starts(self, chain: Chain, payload: Occurrence, head: BlockNumber) -> list[ChainLog]:
         assert payload.event is not None
         first, settled = self._settled_starts.get(payload, (BlockNumber(payload.at), []))
-        found, read = list(settled), started_logs_reader(chain, payload.schedule, payload.event)
+        found = list(settled)
+        read = started_logs_reader(chain, payload.schedule, payload.event)
         async for _, logs in search_in_ranges(read, first, head):
             found += [log for log in logs if await self._is_for_event(chain, log, payload.event)]
         if (unsettled := BlockNumber(head - UNSETTLED_BLOCKS)) > first:
@@ -128,7 +132,8 @@ class EventRunReader:
         view = await _require_execution(chain, execution_id)
         if (version := await chain.workflow(view.workflow_id)) is None:
             raise ChainError(Reason.ENDPOINT_LAGS, f"The endpoint lacks workflow 0x{view.workflow_id.hex()}.")
-        definition, is_sponsored = version.definition, is_start_reimbursed(started)
+        definition = version.definition
+        is_sponsored = is_start_reimbursed(started)
         if view.status is ExecutionStatus.RUNNING:
             state = ExecutionState(execution_id, view.workflow_id, view.initiator, view.payload)
             return FoundRun(
@@ -165,7 +170,8 @@ async def _read_ended(
     chain: Chain, view: ExecutionView, first: BlockNumber, last: BlockNumber
 ) -> tuple[ExecutionState, list[LoggedEvent]]:
     """Return an ended execution's state and events. Raises ChainError if the endpoint omits some."""
-    state, events = None, list[LoggedEvent]()
+    state = None
+    events = list[LoggedEvent]()
     lacks_events = ChainError(
         Reason.ENDPOINT_LAGS, f"The endpoint lacks events of execution 0x{view.execution_id.hex()}."
     )

@@ -153,10 +153,8 @@ class EventStart:
         # Some checks search logs, so an event that waits for money does not repeat them.
         if isinstance(ready, StartRejection):
             return ready
-        reason, earlier = (
-            need.reason or Reason.RETRY_REFUSED,
-            [each.view for each in found if each.run.results],
-        )
+        reason = need.reason or Reason.RETRY_REFUSED
+        earlier = [each.view for each in found if each.run.results]
         if self.accounts is None:
             detail = f"{need.detail} This aggregator cannot resume it without `chain.deliveries`."
             return StartRejection(reason, detail, is_over=True, is_abandoned=True) if earlier else ready
@@ -211,7 +209,8 @@ class EventStart:
 
     async def _restart_overdue(self, found: Sequence[FoundRun]) -> Prepared:
         """Restart the overdue execution of a third party's schedule, whose timeout an aggregator may never pay for."""
-        running, paid = found[-1], sum(each.run.is_sponsored for each in found)
+        running = found[-1]
+        paid = sum(each.run.is_sponsored for each in found)
         shortest_s = min(phase.timeout_s for phase in running.version.definition.phases)
         age_s = running.view.as_of - running.view.started_at
         if paid >= MAX_FAILED_EXECUTIONS or age_s <= max(shortest_s, wait_after_failures_s(paid) - 1):

@@ -172,10 +172,8 @@ class LogBasedSchedules(Schedules, ABC):
         self, occurrence: Occurrence, sender: Address, accounts: Accounts | None
     ) -> StartOccurrence | StartRejection:
         schedule = occurrence.schedule
-        simulate, read_version = (
-            partial(self.simulate, sender, schedule),
-            partial(self._latest_version, schedule),
-        )
+        simulate = partial(self.simulate, sender, schedule)
+        read_version = partial(self._latest_version, schedule)
         start = EventStart(self.chain, accounts, self._runs, occurrence, simulate, read_version)
         found = await simulate(encode_start(occurrence))
         if isinstance(found, StartRejection) and not found.is_over:
@@ -204,12 +202,14 @@ class LogBasedSchedules(Schedules, ABC):
         """Yield the events before a block that may still need an execution, oldest first."""
         if before <= schedule.since or (version := await self._latest_version(schedule.address)) is None:
             return
-        head, last = await self.chain.head(), BlockNumber(before - 1)
+        head = await self.chain.head()
+        last = BlockNumber(before - 1)
         unstarted_from, first = [
             await first_block_since(self.chain, head, head.timestamp - age_s, schedule.since)
             for age_s in catch_up_ages_s(version.definition, schedule.topics)
         ]
-        read, starts = partial(self.chain.logs_matching, schedule.emitter, _wanted_topics(schedule)), None
+        read = partial(self.chain.logs_matching, schedule.emitter, _wanted_topics(schedule))
+        starts = None
         async for _, logs in search_in_ranges(read, first, last):
             for transaction, triggers in _by_transaction((await self._match(schedule, logs)).logs).items():
                 starts = starts or await read_past_starts(
@@ -229,7 +229,8 @@ class LogBasedSchedules(Schedules, ABC):
         """
         newest = await self.scan_head()
         waiting = tuple(waiting)
-        found, long_events = list[Occurrence](), list[LongEvent]()
+        found = list[Occurrence]()
+        long_events = list[LongEvent]()
         through = newest.number
         earliest = await self._catch_up_start_block(newest, waiting) if since is None else since
         for schedule in waiting:
@@ -254,10 +255,13 @@ class LogBasedSchedules(Schedules, ABC):
         self, waiting: Iterable[EventSchedule], starter: Address
     ) -> tuple[StartedExecution, ...]:
         """Return the executions that `starter` recently started for these schedules, and whether each was paid for."""
-        contract, head = load_contract("EventSchedule"), await self.chain.head()
-        first, found = await estimate_span_start_block(self.chain, head, BlockSpan(CATCH_UP_S, 2_000)), []
+        contract = load_contract("EventSchedule")
+        head = await self.chain.head()
+        first = await estimate_span_start_block(self.chain, head, BlockSpan(CATCH_UP_S, 2_000))
+        found = []
         for schedule in waiting:
-            started, paid = [], set()
+            started = []
+            paid = set()
             for log in await self.logs(schedule.address, (None,), first, head.number):
                 match contract.event(list(log.topics), log.data):
                     case "Started", {"executionId": execution_id, "starter": sender} if sender == starter:
@@ -285,7 +289,8 @@ class LogBasedSchedules(Schedules, ABC):
         The scan stops after `MAX_EVENTS_PER_SCAN` events, because anyone can create a schedule for a very busy
         contract. Long events do not count, so that they cannot hold back the events after them.
         """
-        wanted, earliest = _wanted_topics(schedule), first
+        wanted = _wanted_topics(schedule)
+        earliest = first
         (found, long_events), first = await self._reuse_last_scan(schedule, earliest, head)
         # A scan that reuses nothing asks the endpoint, because it must find what the watcher's query has omitted.
         is_reusing = first > earliest
@@ -305,7 +310,8 @@ class LogBasedSchedules(Schedules, ABC):
 
     async def _match(self, schedule: EventSchedule, logs: Iterable[ChainLog]) -> _Matches:
         """Apply the parts of a schedule's filter that a log query cannot express."""
-        matches, trust = _Matches([], []), upstream_trust_of(schedule.topics)
+        matches = _Matches([], [])
+        trust = upstream_trust_of(schedule.topics)
         for log in logs:
             if not meets_minimum(schedule.at_least, log):
                 continue
@@ -378,7 +384,8 @@ def _to_occurrences(
     schedule: EventSchedule, triggers: TriggerLogs, all_logs: Iterable[ChainLog]
 ) -> list[Occurrence]:
     """Return one transaction's triggers with their positions among all of its logs."""
-    topics, transaction = dict(triggers), triggers[0][0].tx_hash
+    topics = dict(triggers)
+    transaction = triggers[0][0].tx_hash
     return [
         Occurrence(
             schedule.address, log.block, StartingEvent(log.emitter, transaction, index, topics[log], log.data)

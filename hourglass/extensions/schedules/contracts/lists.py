@@ -134,13 +134,15 @@ class ContractLists(DeployedContract):
         head = newest.number
         first = await self.chain.start_block() if self._read_to is None else self._read_to
         created = (self.contract.event_topic("ScheduleCreated"),)
-        read, pages = partial(self.chain.logs_matching, self.address, created), 0
+        read = partial(self.chain.logs_matching, self.address, created)
+        pages = 0
         await self._read_timed_schedules()
         async for start, logs in read_in_ranges(read, first, head, size=self._range):
             # Drop the entries from this block range, because a reorg may have removed them.
             self._created = {address: block for address, block in self._created.items() if block < start}
             self._created |= {Address(log.topics[1][-ADDRESS_BYTES:]): log.block for log in logs}
-            self._read_to, pages = start, pages + 1
+            self._read_to = start
+            pages = pages + 1
             if pages == MAX_PAGES_PER_POLL:
                 return False
         self._read_to = await estimate_span_start_block(self.chain, newest, SETTLED_SPAN)

@@ -45,13 +45,17 @@ async def _search(
     chain: Chain, schedule: EventSchedule, first: BlockNumber, last: BlockNumber
 ) -> list[LongEvent]:
     read = partial(chain.logs_matching, schedule.emitter, schedule.topics)
-    found, ranges, log_count, log_bytes = list[LongEvent](), 0, 0, 0
+    found = list[LongEvent]()
+    ranges = 0
+    log_count = 0
+    log_bytes = 0
     async for _, logs in read_in_ranges(
         read, first, last, newest_first=True, size=RangeSize(INITIAL_BLOCK_RANGE)
     ):
         matching = (log for log in logs if meets_minimum(schedule.at_least, log))
         found += filter(None, map(LongEvent.from_log, matching))
-        ranges, log_count = ranges + 1, log_count + len(logs)
+        ranges = ranges + 1
+        log_count = log_count + len(logs)
         log_bytes += sum(len(log.data) for log in logs)
         if ranges >= MAX_RANGES or log_count >= MAX_LOGS or log_bytes >= MAX_LOG_BYTES:
             break

@@ -52,7 +52,8 @@ def _decode_overview(
     fees: FeeQuote,
 ) -> ScheduleOverview:
     schedule, owner, _, limits, spending, _, balance = fields
-    spent, price = decode_spending(spending), min(reimbursable_price(fees), limits[1])
+    spent = decode_spending(spending)
+    price = min(reimbursable_price(fees), limits[1])
     return ScheduleOverview(
         schedule=schedule,
         owner=owner,
@@ -84,7 +85,8 @@ def apply_funding(overview: ScheduleOverview, funding: Funding | None) -> Schedu
 
 def share_balances(overviews: Iterable[ScheduleOverview]) -> list[ScheduleOverview]:
     """Correct the forecasts of sponsored schedules for the other schedules that spend the same balance."""
-    found, demands = list(overviews), dict[Address, list[Demand]]()
+    found = list(overviews)
+    demands = dict[Address, list[Demand]]()
     for overview in found:
         if overview.demand is not None and overview.is_active:
             demands.setdefault(overview.owner, []).append(overview.demand)

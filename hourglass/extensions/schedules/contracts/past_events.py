@@ -43,8 +43,11 @@ async def read_past_starts(
     chain: Chain, schedule: Address, definition: WorkflowDefinition, first: BlockNumber
 ) -> PastStarts:
     """Summarize a schedule's starts from a block on. Raises ChainError."""
-    last, machine = (await chain.head()).number, load_contract("WorkflowStateMachine")
-    paid, troubled, transaction_of = Counter[bytes](), set[bytes](), dict[bytes, bytes]()
+    last = (await chain.head()).number
+    machine = load_contract("WorkflowStateMachine")
+    paid = Counter[bytes]()
+    troubled = set[bytes]()
+    transaction_of = dict[bytes, bytes]()
     read = partial(chain.logs_matching, schedule, (load_contract("EventSchedule").event_topic("Started"),))
     async for _, starts in search_in_ranges(read, first, last):
         for started in starts:

@@ -167,10 +167,8 @@ class Renewals(RenewalAccounts):
         (is_trusted,) = await chain.view(
             load_contract("Deliveries"), self.deliveries, "startsFor", str(creator), str(address)
         )
-        balance_wei, sponsor = (
-            await chain.balance(address),
-            await self.schedules.sponsors.read(address, creator),
-        )
+        balance_wei = await chain.balance(address)
+        sponsor = await self.schedules.sponsors.read(address, creator)
         return RenewalAccount(address, SpendingLimits(*limits), balance_wei, is_paused, is_trusted, sponsor)
 
     async def quote_funding(self, account: Address, workflow: RegisteredWorkflow, payload: bytes) -> Funding:

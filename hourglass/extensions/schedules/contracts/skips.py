@@ -55,7 +55,8 @@ async def name_running_executions(
     timing = await schedules.timing(address)
     if timing.overlap is Overlap.START or timing.catch_up_s:
         return tuple(runs)
-    named, before = list(runs), None
+    named = list(runs)
+    before = None
     for index, run in enumerate(runs):
         if run.execution_id is not None:
             before = run.execution_id
@@ -103,7 +104,8 @@ async def awaits_timeout(authorization: Authorization, execution: ExecutionView)
     ):
         return False
     version = await fetch_execution_workflow(chain, execution.execution_id)
-    definition, has_results = version.definition, bool(execution.resolved)
+    definition = version.definition
+    has_results = bool(execution.resolved)
     return any(
         may_hold(definition, attempt, execution.payload, has_results)
         and execution.as_of < hold_until(definition, attempt, execution.started_at)

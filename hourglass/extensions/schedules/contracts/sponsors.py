@@ -59,7 +59,8 @@ class Sponsors:
     async def as_at_cost(self, address: Address) -> AtCostVault | None:
         """Return the current vault, whose address is given, if it charges gas at cost."""
         if address != self._address:
-            self._vault, self._address = await AtCostVault.at(self.chain, address), address
+            self._vault = await AtCostVault.at(self.chain, address)
+            self._address = address
             self.chain.followed.follow(CONTRACT, address, "accountOf", also=self.chain.state_machine)
             self._sponsored.clear()
             self._accounts.clear()

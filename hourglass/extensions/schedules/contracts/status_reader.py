@@ -56,7 +56,8 @@ async def diagnose_schedule(
     report = await _diagnose_starts(schedules, address, deliveries)
     if report.standing.cause is not None or (awaits := report.stands.awaits) is None:
         return report
-    scan, head = await schedules.scan_events((awaits,), None), await schedules.chain.head()
+    scan = await schedules.scan_events((awaits,), None)
+    head = await schedules.chain.head()
     if not (events := await find_long_events(schedules.chain, awaits, scan, head)):
         return report
     sentence = f"{report.standing.sentence} {describe_long_events(events)}"
@@ -67,10 +68,8 @@ async def diagnose_schedule(
 async def _diagnose_starts(
     schedules: EvmSchedules, address: Address, deliveries: EvmDeliveries | None
 ) -> ScheduleReport:
-    overview, runs = (
-        await schedules.add_trigger_names(await schedules.get_overview(address)),
-        await _read_runs(schedules, address),
-    )
+    overview = await schedules.add_trigger_names(await schedules.get_overview(address))
+    runs = await _read_runs(schedules, address)
     if overview.is_for_events:
         runs = tuple([await _mark_retry(schedules, run) for run in runs])
     if overview.demand is not None:
@@ -100,7 +99,8 @@ async def _diagnose_starts(
                 status = replace(status, sentence=f"{status.sentence} {note}")
             return ScheduleReport(overview, runs, status)
         if ready.skip is not None:
-            overview, skipped = replace(overview, next_at=ready.skip.next_at), ready.skip.outcome
+            overview = replace(overview, next_at=ready.skip.next_at)
+            skipped = ready.skip.outcome
             status = describe_schedule(overview, now, before=MissedOccurrence(skipped))
             return ScheduleReport(overview, (*runs, skipped), status)
         if not ready.is_over:

@@ -35,7 +35,8 @@ class BalancePayer(SchedulePayer):
 
     def forecast(self, usage: Usage, funding: Funding) -> ScheduleOverview:
         """Forecast the schedule as if it had the balance to itself."""
-        account, demand = self.account, estimate_demand(usage, funding)
+        account = self.account
+        demand = estimate_demand(usage, funding)
         # A running execution releases its lock before the next start, and each day has a new budget.
         is_current = funding.sponsor == account and not account.running
         is_later = (self.schedule.next_at or 0) // DAY_S > usage.now // DAY_S
@@ -44,10 +45,8 @@ class BalancePayer(SchedulePayer):
         has_ended = (
             is_later and fits_a_day and account.spent_today and funding.obstacle.startswith("BudgetSpent")
         )
-        start_wei, counted_wei = (
-            demand.start_wei,
-            funding.tariff.start_gas(usage.timing is None) * usage.gas_price_wei,
-        )
+        start_wei = demand.start_wei
+        counted_wei = funding.tariff.start_gas(usage.timing is None) * usage.gas_price_wei
         starts = usage.per_day_wei // max(1, counted_wei)
         return replace(
             self.share([demand]),
@@ -74,7 +73,8 @@ class BalancePayer(SchedulePayer):
         """Name the balance and the budget, and advise raising the smaller one."""
         if self.schedule.can_pay:
             return None
-        balance, budget = self.account.balance, self.account.budget
+        balance = self.account.balance
+        budget = self.account.budget
         funds = (
             f"its owner has a balance of {format_ether(balance)} and a daily budget of {format_ether(budget)}"
         )
@@ -90,7 +90,8 @@ class BalancePayer(SchedulePayer):
 
     def describe_spending(self) -> dict[str, str]:
         """Show the schedule's own limit only if it is below the budget."""
-        fields, account = {}, self.account
+        fields = {}
+        account = self.account
         if (limits := self.schedule.limits) is not None:
             limit = f" of {format_ether(limits.per_day_wei)}" if limits.per_day_wei < account.budget else ""
             fields["spent today"] = ETHER.format_amount(self.schedule.spent_today_wei) + limit
@@ -112,8 +113,10 @@ class BalancePayer(SchedulePayer):
 
 def estimate_demand(usage: Usage, funding: Funding) -> Demand:
     """Return a sponsored schedule's demand: that of its timing, and of the recent starts beyond it."""
-    timing, tariff = usage.timing, funding.tariff
-    pricing, load = usage.pricing(tariff), funding.load(timing)
+    timing = usage.timing
+    tariff = funding.tariff
+    pricing = usage.pricing(tariff)
+    load = funding.load(timing)
     # The schedule records only the gas of its starts, to which an execution's other costs are proportional.
     recorded_wei = max(1, tariff.start_gas(timing is None) * pricing.gas_price)
     recorded = measure_spending(usage.spent, usage.now, recorded_wei, load.idle_starts)
@@ -128,7 +131,8 @@ def estimate_demand(usage: Usage, funding: Funding) -> Demand:
 
 def forecast_balance(sponsor: PayerAccount, demands: Sequence[Demand], start: int) -> Runway:
     """Return the time from which a balance may fail to pay for a start of these schedules."""
-    idle_wei, daily_wei = sum(each.idle_wei for each in demands), sum(each.daily_wei for each in demands)
+    idle_wei = sum(each.idle_wei for each in demands)
+    daily_wei = sum(each.daily_wei for each in demands)
     # Today's spending also shows what no schedule's record does, such as the owner's own starts. A long stream pays for
     # all of its ticks on one day.
     busiest_wei = sum(each.idle_wei * max(1, 1 / (each.load.idle_starts or 1)) for each in demands)

@@ -64,7 +64,8 @@ class ConnectionReader:
 
     async def search(self, versions: Collection[RegisteredWorkflow]) -> None:
         """Find every change of these versions' consumers."""
-        window, oldest_first = self.window, sorted(versions, key=lambda version: version.version)
+        window = self.window
+        oldest_first = sorted(versions, key=lambda version: version.version)
         emitters = tuple(each.address for each in (self.sources.deliveries, self.sources.reports) if each)
         kinds = (
             load_contract("Deliveries").event_topic("ConsumerSet"),
@@ -90,7 +91,8 @@ class ConnectionReader:
 
     async def find(self, execution: EventExecution, index: PhaseIndex) -> dict[ChainId, Connection]:
         """Return a phase's consumers on each chain on which it had one during an execution, or has one now."""
-        version, source = execution.version, self.window.chain.chain_id
+        version = execution.version
+        source = self.window.chain.chain_id
         changes = self._changes[version.workflow_id, index]
         has_result = index in execution.run.results
         end = execution.last_log(PhaseCompleted, index) if has_result else execution.events[-1]
@@ -111,10 +113,8 @@ class ConnectionReader:
     async def _find_original(
         self, execution: EventExecution, changes: list[_Change], end: LoggedEvent
     ) -> Address | None:
-        version, earlier = (
-            execution.version,
-            [change for change in changes if change[:2] < (end.block, end.log_index)],
-        )
+        version = execution.version
+        earlier = [change for change in changes if change[:2] < (end.block, end.log_index)]
         for change in reversed(earlier):
             # A removal counts only for the executions that start after it.
             if change.account or change[:2] < execution.start[:2]:
@@ -131,7 +131,8 @@ class ConnectionReader:
 
         The phase's first consumer then finishes an interrupted publication, however late it comes.
         """
-        chain, definition = self.window.chain, version.definition
+        chain = self.window.chain
+        definition = version.definition
         identity = chain.chain_id, chain.state_machine, version.creator, definition.name, version.version - 1
         if version.version == 1 or (previous := await chain.workflow(derive_workflow_id(*identity))) is None:
             return False
@@ -151,7 +152,8 @@ class ConnectionReader:
         self, version: RegisteredWorkflow, index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
         """Return a phase's present consumer on one chain."""
-        deliveries, reports = self.sources.deliveries, self.sources.reports
+        deliveries = self.sources.deliveries
+        reports = self.sources.reports
         if (slot := (version.workflow_id, index, chain_id)) not in self._present:
             if chain_id == self.window.chain.chain_id:
                 self._present[slot] = await deliveries.get_consumer(*slot[:2]) if deliveries else None

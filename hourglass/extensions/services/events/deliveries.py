@@ -92,7 +92,8 @@ class DeliveryReader:
 
     async def find(self, executions: Sequence[EventExecution]) -> list[Delivery]:
         """Return a delivery for each result and consumer. It is pending unless a log shows it."""
-        by_chain, found = defaultdict[ChainId, list[Delivery]](list), list[Delivery]()
+        by_chain = defaultdict[ChainId, list[Delivery]](list)
+        found = list[Delivery]()
         for execution in executions:
             for index in (*execution.payloads, *execution.empty_values):
                 for delivery in await self._list_deliveries(execution, index):
@@ -126,7 +127,8 @@ class DeliveryReader:
         self.unread.update(each.execution.start.execution for each in deliveries)
 
     async def _list_deliveries(self, execution: EventExecution, index: PhaseIndex) -> list[Delivery]:
-        source, result = self.window.chain.chain_id, execution.run.results[index]
+        source = self.window.chain.chain_id
+        result = execution.run.results[index]
         connections = await self.connections.find(execution, index)
 
         def to_chain(chain_id: ChainId, connection: Connection | None) -> Delivery:
@@ -168,11 +170,13 @@ class DeliveryReader:
             )
             self.unread.update(each.execution.start.execution for each in wanted)
             return list(wanted)
-        window, phases = await self.window_of(chain_id), defaultdict[bytes, set[PhaseIndex]](set)
+        window = await self.window_of(chain_id)
+        phases = defaultdict[bytes, set[PhaseIndex]](set)
         for each in wanted:
             phases[each.execution.start.execution].add(each.phase)
         emitters = (contract,) if is_source else await self._list_contracts(window, contract, wanted)
-        trails, first = {}, BlockNumber(0)
+        trails = {}
+        first = BlockNumber(0)
         for number, start in enumerate(sorted({each.execution.start for each in wanted})):
             if not is_source and number % MAX_ALTERNATIVES == 0:
                 # Another chain's clock may differ.
@@ -261,7 +265,8 @@ class DeliveryReader:
         return is_done and finding.examined_at > finding.found_at + REORG_DEPTH
 
     def _record(self, delivery: Delivery, fate: Fate) -> _Finding:
-        earlier, head = self._finding_of(delivery), self.window.head.number
+        earlier = self._finding_of(delivery)
+        head = self.window.head.number
         found_at = earlier.found_at if earlier and earlier.state is fate.state else head
         return self.memory.put(_Finding(*fate, head, found_at), _Finding, delivery.key)
 
@@ -279,7 +284,8 @@ class DeliveryReader:
 
     async def _ask_forwarders(self, pending: Sequence[Delivery]) -> dict[str, bool]:
         """Return whether each call that can expire is void, in few requests. An old forwarder cannot say."""
-        by_chain, answers = defaultdict[ChainId, list[tuple[Delivery, ViewCall]]](list), dict[str, bool]()
+        by_chain = defaultdict[ChainId, list[tuple[Delivery, ViewCall]]](list)
+        answers = dict[str, bool]()
         for each in pending:
             if each.consumer and holds_calls(each.result) and not is_owed(each.result):
                 arguments = each.result, await self._examiner.read_start(each), each.phase
@@ -307,11 +313,13 @@ def _decode_receipt(log: ChainLog) -> _Receipt:
 
 
 def _split(asked: Sequence[tuple[Delivery, ViewCall]]) -> Iterator[list[tuple[Delivery, ViewCall]]]:
-    batch, size = list[tuple[Delivery, ViewCall]](), 0
+    batch = list[tuple[Delivery, ViewCall]]()
+    size = 0
     for delivery, call in asked:
         if batch and (len(batch) == MAX_VIEWS or size + len(call[1]) > MAX_BATCH_BYTES):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append((delivery, call))
         size += len(call[1])
     yield batch

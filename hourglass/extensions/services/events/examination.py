@@ -80,7 +80,8 @@ class Examiner:
 
     async def _simulate(self, delivery: Delivery) -> Fate | None:
         """Return the fate of a result that cannot be delivered now."""
-        execution, version = delivery.execution.start.execution, delivery.execution.version
+        execution = delivery.execution.start.execution
+        version = delivery.execution.version
         number = await self._read_number(delivery)
         arguments = DeliveryArguments(execution, delivery.phase, number, delivery.result, version.workflow_id)
         if (refusal := await simulate_delivery(self.sources, arguments, version.creator)) is None:
@@ -130,7 +131,8 @@ class Examiner:
         """Return an obstacle if the contracts' state shows that the consumer can never accept the result."""
         if (expiry := await self.find_expiry(delivery)) or (consumer := delivery.consumer) is None:
             return expiry or await self._find_replacement(delivery)
-        window, contract = await self.window_of(delivery.chain_id), self.find_contract(delivery.chain_id)
+        window = await self.window_of(delivery.chain_id)
+        contract = self.find_contract(delivery.chain_id)
         started_at = await self.window.time_of(delivery.execution.start.block)
         if started_at < (await window.view(RESULT_FORWARDER, consumer, "notBefore") or 0):
             detail = "Its execution started before the consumer's deployment or last `ignoreEarlier()`."
@@ -187,8 +189,10 @@ class Examiner:
         return Obstacle(Reason.CALL_EXPIRED, f"Its calls expired at {format_time(expires_at)}.")
 
     async def _find_delay(self, delivery: Delivery) -> Obstacle | None:
-        block, head = delivery.execution.last_log(PhaseCompleted, delivery.phase).block, self.window.head
-        confirmations, completed_at = delivery.confirmations, await self.window.time_of(block)
+        block = delivery.execution.last_log(PhaseCompleted, delivery.phase).block
+        head = self.window.head
+        confirmations = delivery.confirmations
+        completed_at = await self.window.time_of(block)
         if head.timestamp <= completed_at + GRACE_S + FINALITY_S * bool(confirmations):
             return None
         if confirmations and block > await last_final_block(self.window.chain, confirmations, head.number):

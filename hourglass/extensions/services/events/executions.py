@@ -59,9 +59,11 @@ class ExecutionReader:
         self.unread = await follow_executions(
             self.window, self.window.chain.state_machine, None, trails, decode, _has_ended
         )
-        executions, throttle = {}, LoopThrottle()
+        executions = {}
+        throttle = LoopThrottle()
         for start, version in (each for each in own if each[0].execution not in self.unread):
-            trail, state = trails[start.execution], None
+            trail = trails[start.execution]
+            state = None
             try:
                 for event in (logged.event for logged in trail.items):
                     assert not isinstance(event, WorkflowRegistered)
@@ -177,9 +179,11 @@ async def read_receipt(window: Window, log: TriggerLog) -> tuple[ChainLog, ...]:
 
 async def read_event(window: Window, history: EventHistory) -> StartingEvent:
     """Return an event in the form in which its schedule starts it. Raises ChainError."""
-    logs, schedule = await read_receipt(window, history.log), history.schedule
+    logs = await read_receipt(window, history.log)
+    schedule = history.schedule
     index = [each.log_index for each in logs].index(history.log.log_index)
-    log, topics = logs[index], logs[index].topics
+    log = logs[index]
+    topics = logs[index].topics
     if is_phase_result_log(schedule.topics):
         topics += tuple(each or bytes(WORD_BYTES) for each in schedule.topics[LOGGED_TOPIC_COUNT:])
     return StartingEvent(log.emitter, history.log.transaction, index, topics, log.data)

@@ -43,7 +43,8 @@ def digest_payload(event: StartingEvent) -> bytes:
     topics = event.topics[:LOGGED_TOPIC_COUNT] if is_phase_result_log(event.topics) else event.topics
     if not event.is_by_hash:
         return digest_log(event.emitter, topics, event.data)
-    emitter, data_hash = event.data[WORD_BYTES - ADDRESS_BYTES : WORD_BYTES], event.data[WORD_BYTES:]
+    emitter = event.data[WORD_BYTES - ADDRESS_BYTES : WORD_BYTES]
+    data_hash = event.data[WORD_BYTES:]
     return keccak(b"".join((emitter, *topics, data_hash)))
 
 

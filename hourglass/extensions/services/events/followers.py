@@ -26,7 +26,8 @@ class Followers:
     ) -> None:
         self._latest = latest
         # The keys are the topics of a creator, a workflow and a phase.
-        self._own, self._others = dict[tuple[bytes | None, ...], set[str]](), set[tuple[bytes | None, ...]]()
+        self._own = dict[tuple[bytes | None, ...], set[str]]()
+        self._others = set[tuple[bytes | None, ...]]()
         for schedule in schedules:
             awaits = schedule.awaits
             if awaits is None or awaits.emitter != state_machine or not is_phase_result_log(awaits.topics):

@@ -116,7 +116,8 @@ class EventMatcher:
         changes = [each for each in records if isinstance(each, ScheduleChange)]
         # Without its executions and its dismissal, an event would seem to be lost.
         first = max(self._cut_at, default=self.first)
-        periods, logs = await self._find_periods(schedules, changes), dict[TriggerLog, MatchedLog]()
+        periods = await self._find_periods(schedules, changes)
+        logs = dict[TriggerLog, MatchedLog]()
         live = [each for each in awaited if periods[each.address]]
         for schedule in live:
             with further_budget():
@@ -176,7 +177,8 @@ class EventMatcher:
         if not changed:
             return periods
         # A change's meaning depends on those before it.
-        lifetime, gaps = await self.window.with_earlier_blocks(self.window.not_before), len(self._cut_at)
+        lifetime = await self.window.with_earlier_blocks(self.window.not_before)
+        gaps = len(self._cut_at)
         if lifetime.first < self.first:
             kinds = tuple(map(load_contract(SCHEDULE).event_topic, CHANGE_EVENTS))
             with further_budget():
@@ -196,7 +198,8 @@ class EventMatcher:
     ) -> list[TriggerLog]:
         assert self.sources.schedules is not None
         at_least = await self.sources.schedules.minimum_event_value(schedule.address)
-        first, last = max(first, periods[0].first), int(min(periods[-1].end[0], self.window.head.number))
+        first = max(first, periods[0].first)
+        last = int(min(periods[-1].end[0], self.window.head.number))
         if is_phase_result_log(schedule.topics):
             return [log for log in await self._find_results(schedule, at_least) if log.block >= first]
         search: LogSearch[TriggerLog] = self.memory.search(
@@ -213,8 +216,10 @@ class EventMatcher:
         versions = await self._list_upstream_versions(schedule)
         if not versions:
             return []
-        machine, window = self.window.chain.for_state_machine(schedule.emitter), self.window
-        contract, (_, phase_name) = load_contract(MACHINE), name_topics_of(schedule.topics)
+        machine = self.window.chain.for_state_machine(schedule.emitter)
+        window = self.window
+        contract = load_contract(MACHINE)
+        (_, phase_name) = name_topics_of(schedule.topics)
         latest = await machine.workflow(versions[-1])
         # An outage can hold an execution for much longer than its timeouts.
         longest_s = MAX_OWED_AGE_S + (longest_days(latest) if latest else 0) * DAY_S
@@ -251,8 +256,10 @@ class EventMatcher:
 
     async def _list_upstream_versions(self, schedule: EventSchedule) -> list[WorkflowId]:
         """Return the upstream workflow's latest versions, oldest first. The schedule has only its name's hash."""
-        chain, creator = self.window.chain, schedule.topics[LOGGED_TOPIC_COUNT] or bytes(WORD_BYTES)
-        machine, (wanted, _) = chain.for_state_machine(schedule.emitter), name_topics_of(schedule.topics)
+        chain = self.window.chain
+        creator = schedule.topics[LOGGED_TOPIC_COUNT] or bytes(WORD_BYTES)
+        machine = chain.for_state_machine(schedule.emitter)
+        (wanted, _) = name_topics_of(schedule.topics)
         owner = Address(creator[-ADDRESS_BYTES:])
         subject = f"workflow name {schedule.emitter} {owner} {wanted!r}"
         if (name := self.memory.recall(self.window, subject)) is None:
@@ -277,7 +284,8 @@ class EventMatcher:
 
 def group_events(logs: Sequence[MatchedLog], starts: Sequence[EventStart]) -> list[EventGroup]:
     """Join logs and starts, both in chain order. A start whose event is fabricated or orphaned joins no group."""
-    by_content, claims = defaultdict(list), defaultdict(list)
+    by_content = defaultdict(list)
+    claims = defaultdict(list)
     for matched in logs:
         by_content[matched.log.transaction, matched.log.digest].append(matched)
     roots = dict[bytes, EventStart]()
@@ -339,7 +347,8 @@ def _decode_dismissal(log: ChainLog) -> tuple[Address, tuple[int, int] | None] |
 
 
 def _decode_change(log: ChainLog) -> ScheduleChange:
-    change, fields = ScheduleChange(log.block, log.log_index, log.emitter), fields_of(SCHEDULE, log)
+    change = ScheduleChange(log.block, log.log_index, log.emitter)
+    fields = fields_of(SCHEDULE, log)
     if "isPaused" in fields:
         return change._replace(is_paused=fields["isPaused"])
     *_, runs = fields["limits"]

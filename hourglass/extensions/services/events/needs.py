@@ -73,7 +73,8 @@ class NeedReader:
         blocks = sorted({each.log.block for each in histories if not _is_plain(each)})
         if not blocks:
             return
-        now, earliest = self.window.head.timestamp, await self.window.time_of(blocks[0])
+        now = self.window.head.timestamp
+        earliest = await self.window.time_of(blocks[0])
         limits = [now - age_s for age_s in (MAX_GUARDED_RESULT_AGE_S, MAX_EVENT_AGE_S, MAX_OWED_AGE_S)]
         async for version in versions_back_from(self.window.chain, self.latest, MAX_VERSIONS_SINCE_EVENT):
             if version.registered_at <= earliest:
@@ -83,7 +84,8 @@ class NeedReader:
 
     async def _date(self, blocks: Sequence[int], limits: Sequence[int]) -> None:
         """Read the times of the blocks near a limit, and interpolate between two limits."""
-        first, last = await self.window.time_of(blocks[0]), await self.window.time_of(blocks[-1])
+        first = await self.window.time_of(blocks[0])
+        last = await self.window.time_of(blocks[-1])
         if len(blocks) <= MAX_EXACT_TIMES:
             self._times |= {block: await self.window.time_of(block) for block in blocks}
         elif bisect_right(limits, first) == bisect_right(limits, last):
@@ -95,7 +97,8 @@ class NeedReader:
 
     async def add_dismissal(self, history: EventHistory) -> EventHistory:
         """Add whether the creator has dismissed the event."""
-        log, index = history.log, history.index
+        log = history.log
+        index = history.index
         if not self.dismissals:
             return history
         if index is None and not history.is_alone:
@@ -112,7 +115,9 @@ class NeedReader:
 
     async def add_need(self, history: EventHistory) -> EventHistory:
         """Add the event's need, and omit the third parties' executions that have no bearing on it."""
-        log, topics, now = history.log, history.schedule.topics, self.window.head.timestamp
+        log = history.log
+        topics = history.schedule.topics
+        now = self.window.head.timestamp
         if log.data_bytes > MAX_DATA_BYTES:
             detail = (
                 f"It has {log.data_bytes:,} bytes of data, so it started no execution. "
@@ -134,7 +139,9 @@ class NeedReader:
         is_accepted = any(run.is_sponsored or run.results for run in runs)
         may_be_rejected = is_phase_result_log(topics) and not (is_accepted or history.is_dismissed)
         if may_be_rejected and (rejected := await self.upstream.find_need(history)):
-            need, runs, executions = rejected, [], tuple(each for each in executions if each.is_manual)
+            need = rejected
+            runs = []
+            executions = tuple(each for each in executions if each.is_manual)
         history = replace(history, executions=executions)
         is_retryable = now - time <= max_retry_delay_s(topics, life_s) and self._has_open_schedule(executions)
         if runs and not _is_plain(history) and await self._is_of_first_release(history.schedule.address):
@@ -164,7 +171,9 @@ class NeedReader:
 
     async def _find_objection(self, history: EventHistory) -> Objection | None:
         """Return the objection to a resume. The previous check stands if it was final, or the lookups are spent."""
-        chain, views, earlier = self.window.chain, [], _list_resumed(history)
+        chain = self.window.chain
+        views = []
+        earlier = _list_resumed(history)
         if not earlier or self.sources.initiators is None:
             return None
         if (check := self._recall_check(earlier)) and (check.is_final or self.memory.lookups_left <= 0):
@@ -227,7 +236,8 @@ class NeedReader:
     async def _has_waited_in_vain(
         self, execution: EventExecution, index: PhaseIndex, deliveries: Sequence[Delivery]
     ) -> bool:
-        definition, started = execution.version.definition, execution.state.phase(index).started
+        definition = execution.version.definition
+        started = execution.state.phase(index).started
         leaves = awaited_conditions(definition.phases[index].trigger_condition)
         source = self.window.chain.chain_id
         awaited = {

@@ -34,7 +34,8 @@ class _Verdict(NamedTuple):
 
 def judge_event(history: EventHistory, now: int) -> ServiceEvent:
     """Return an event's entry in the account, at a chain time."""
-    log, verdict = history.log, _decide(history, now)
+    log = history.log
+    verdict = _decide(history, now)
     executions = tuple(each.start.execution for each in history.executions)
     entry = ServiceEvent(
         verdict.outcome, log.transaction, log.block, log.log_index, history.index, executions
@@ -60,7 +61,8 @@ def _decide(history: EventHistory, now: int) -> _Verdict:
             return _Verdict(EventOutcome.DISMISSED, *_find_failure_by_hand(history) or ())
     if history.is_unread:
         return _Verdict(EventOutcome.IN_PROGRESS, Reason.HEALTH_UNKNOWN, "It has not been read in full.")
-    deliveries, need = _open_deliveries(history), history.need
+    deliveries = _open_deliveries(history)
+    need = history.need
     pending = [each for each in deliveries if each.state is DeliveryState.PENDING]
     lost = [each for each in deliveries if each.state in (DeliveryState.STRANDED, DeliveryState.LOST)]
     # While the event can still act, a report of a loss would invite a second action by hand.
@@ -142,7 +144,8 @@ def _may_run_again(lost: Delivery, earlier: Sequence[Delivery]) -> bool:
 
     `earlier` has the deliveries of all executions before the retry. Phases are matched by name.
     """
-    definition, dependants = lost.execution.version.definition, {lost.phase}
+    definition = lost.execution.version.definition
+    dependants = {lost.phase}
     while (
         more := {
             PhaseIndex(index)

@@ -124,7 +124,8 @@ class AccountReader:
         audit = _Audit(
             window, memory, latest, matches, executions, deliveries, needs, followers, frozenset(urgent)
         )
-        entries, blind_spots = await audit.run(), []
+        entries = await audit.run()
+        blind_spots = []
         if len(schedules) > MAX_SCHEDULES:
             blind_spots.append(
                 f"Only {MAX_SCHEDULES} of the service's {len(schedules)} event schedules were read."
@@ -167,7 +168,8 @@ class _Audit:
 
     async def run(self) -> list[ServiceEvent]:
         """Return every event's entry, oldest first."""
-        entries, groups = dict[EventGroup, list[ServiceEvent]](), list[EventGroup]()
+        entries = dict[EventGroup, list[ServiceEvent]]()
+        groups = list[EventGroup]()
         for group in self.matches.groups:
             entries[group] = self.memory.get(*self._key_of(group)) or []
             if not entries[group]:
@@ -210,7 +212,8 @@ class _Audit:
         try:
             indices = await self.executions.find_indices(group, found)
         except LookupsSpentError:
-            indices, is_unread = [None] * len(group.logs), True
+            indices = [None] * len(group.logs)
+            is_unread = True
         histories = []
         for matched, index in zip(group.logs, indices, strict=True):
             own = (found.get(start.execution) for start, claimed in group.starts if claimed == index)
@@ -275,7 +278,9 @@ class _Audit:
 
     async def _add_examinations(self) -> None:
         """Find out why results are undelivered, and then which waits for them were cut short."""
-        pending, dismissed, urgent = list[Delivery](), set[str](), set[str]()
+        pending = list[Delivery]()
+        dismissed = set[str]()
+        urgent = set[str]()
         for log, history in self.histories.items():
             own = [each for each in history.deliveries if each.state is DeliveryState.PENDING]
             is_done = history.need.step is Step.NOTHING and not history.is_dismissed
@@ -293,7 +298,8 @@ class _Audit:
             await self._throttle.pause()
 
     async def _add_payloads(self) -> None:
-        now, count = self.window.head.timestamp, 0
+        now = self.window.head.timestamp
+        count = 0
         for log, history in sorted(self.histories.items(), reverse=True):
             entry = judge_event(history, now)
             if entry.outcome is EventOutcome.LOST and not entry.retry_command and count < MAX_PAYLOADS:

@@ -59,12 +59,15 @@ class LogSearch(Generic[T]):
 
         Before the window's first block, a search always stops at the budget for narrow ranges.
         """
-        read, throttle = partial(window.chain.logs_matching, self.emitter, self.topics), LoopThrottle()
+        read = partial(window.chain.logs_matching, self.emitter, self.topics)
+        throttle = LoopThrottle()
         left = max_logs = max_logs or MAX_LOGS
         settled = window.head.number - REORG_DEPTH
         if not first - 1 <= self._settled <= window.head.number or self.last < 0:
-            self.first, self._settled = last + 1, last
-        self.first, self.last = max(self.first, first), self._settled
+            self.first = last + 1
+            self._settled = last
+        self.first = max(self.first, first)
+        self.last = self._settled
         self._found = [entry for entry in self._found if self.first <= entry[0] <= self.last]
 
         async def collect(logs: Sequence[ChainLog]) -> list[tuple[int, T]]:
@@ -75,7 +78,8 @@ class LogSearch(Generic[T]):
 
         async def read_later(start: BlockNumber, end: BlockNumber) -> tuple[ChainLog, ...]:
             self._found += await collect(logs := await read(start, end))
-            self.last, self._settled = end, max(self._settled, min(end, settled))
+            self.last = end
+            self._settled = max(self._settled, min(end, settled))
             return logs
 
         ranges = search_in_ranges(read_later, BlockNumber(self.last + 1), BlockNumber(last))
@@ -90,7 +94,8 @@ class LogSearch(Generic[T]):
             )
             async for start, logs in within_budget(ranges) if may_stop else ranges:
                 self._found[:0] = await collect(logs)
-                self.first, self._settled = start, max(start - 1, min(self.last, settled))
+                self.first = start
+                self._settled = max(start - 1, min(self.last, settled))
                 if left <= 0 or len(self) >= max_logs:
                     break
             if self.first > until:
@@ -127,7 +132,9 @@ async def follow_executions(
 
     One query serves a hundred executions, so the cost does not depend on what other executions log.
     """
-    head, size, throttle = window.head.number, sparse_search_range_size(), LoopThrottle()
+    head = window.head.number
+    size = sparse_search_range_size()
+    throttle = LoopThrottle()
     cursors = dict[bytes, int]()
     for execution, trail in trails.items():
         trail.found = [entry for entry in trail.found if entry[0] < trail.unsettled]
@@ -141,7 +148,8 @@ async def follow_executions(
             if item is not None and log.block >= cursors.get(log.topics[1], last + 1):
                 trails[log.topics[1]].found.append((log.block, item))
         for execution in (each for each in batch if cursors[each] <= last):
-            trail, cursors[execution] = trails[execution], last + 1
+            trail = trails[execution]
+            cursors[execution] = last + 1
             trail.unsettled = max(trail.unsettled, min(last, head - REORG_DEPTH) + 1)
             if last == head or is_done(execution, trail.items):
                 del cursors[execution]

@@ -47,9 +47,11 @@ class UpstreamReader:
 
     async def find_need(self, history: EventHistory) -> Need | None:
         """Return the need of a result that aggregators do not start, or None if its starter and policy allow it."""
-        log, topics = history.log, history.schedule.topics
+        log = history.log
+        topics = history.schedule.topics
         creators = self.creator, to_address(topics[LOGGED_TOPIC_COUNT] or bytes(WORD_BYTES))
-        changed, relisted = set[Address](), set[Address]()
+        changed = set[Address]()
+        relisted = set[Address]()
         if (deliveries := self.sources.deliveries) is not None:
             owners = tuple(sorted({bytes(creator).rjust(WORD_BYTES, b"\0") for creator in creators}))
             wanted = load_contract("Deliveries").event_topic("StarterSet"), owners
@@ -100,7 +102,8 @@ class UpstreamReader:
             # Operators accepted the earlier links when they signed this result.
             return Step.LOST, str(rejected)
         # A rejection names only its first cause, which may be recent and hide a permanent one.
-        trust, machine = upstream_trust_of(event.topics), self.window.chain.for_state_machine(event.emitter)
+        trust = upstream_trust_of(event.topics)
+        machine = self.window.chain.for_state_machine(event.emitter)
         if trust is not None and trust.payload_hash not in (None, keccak(execution.payload)):
             objection = "has another payload than the one that the schedule pins"
             return Step.NOTHING, str(UnauthorizedUpstream(execution, objection))

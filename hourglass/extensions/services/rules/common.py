@@ -8,7 +8,9 @@ from hourglass.extensions.services.health import ServiceProblem, ServiceState
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.state import ExecutionStatus
 
-UNHEALTHY, AT_RISK, UNKNOWN = ServiceState.UNHEALTHY, ServiceState.AT_RISK, ServiceState.UNKNOWN
+UNHEALTHY = ServiceState.UNHEALTHY
+AT_RISK = ServiceState.AT_RISK
+UNKNOWN = ServiceState.UNKNOWN
 GRACE_S = 180
 """The time that a delivery, a feed update or an aggregator may be late. It allows for one failover."""
 WAITING_ADVICE = (

@@ -73,7 +73,8 @@ def judge_receiver(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceP
         detail = f"The feed {subject} is halted by a value beyond its bounds, so its reads revert."
         yield build_problem(UNHEALTHY, Reason.FEED_HALTED, detail)
     elif feed.heartbeat_s and facts.runs and (receiver.last_effect or not facts.lacks_history):
-        effect, advice = receiver.last_effect, why_advice(facts.runs[0].label)
+        effect = receiver.last_effect
+        advice = why_advice(facts.runs[0].label)
         due_at = facts.runs[-1].started_at if effect is None else effect.at + feed.heartbeat_s
         if facts.now > due_at + GRACE_S:
             detail = f"The feed {subject} has been due for an update since {format_time(due_at)}."

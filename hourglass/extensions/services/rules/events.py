@@ -29,11 +29,13 @@ def judge_account(facts: ServiceFacts) -> Iterator[ServiceProblem]:
         return
     for reason, events in _by_reason(facts.events.with_outcome(EventOutcome.IN_PROGRESS)):
         if reason is not Reason.HEALTH_UNKNOWN:
-            event, others = events[0], _count_others(events, "later", "delayed")
+            event = events[0]
+            others = _count_others(events, "later", "delayed")
             detail = f"{name_event(event)} is delayed. {event.detail}{others}"
             yield build_problem(UNHEALTHY, reason, detail, f"{_explain(event)} {WAITING_ADVICE}".strip())
     for reason, events in _by_reason(facts.events.with_outcome(EventOutcome.LOST)):
-        event, others = events[-1], _count_others(events, "earlier", "lost")
+        event = events[-1]
+        others = _count_others(events, "earlier", "lost")
         detail = f"{name_event(event)} is lost. {event.detail}{others}"
         yield build_problem(UNHEALTHY, reason, detail, advise_on_loss(event))
     for gap in facts.event_gaps:
@@ -55,7 +57,8 @@ def note_failures_by_hand(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     for reason, events in _by_reason(
         facts.events.with_outcome(EventOutcome.DISMISSED) if facts.events else ()
     ):
-        event, others = events[-1], _count_others(events, "earlier", "unserved")
+        event = events[-1]
+        others = _count_others(events, "earlier", "unserved")
         detail = (
             f"{name_event(event)} is dismissed, and its execution by hand has not served it. {event.detail}"
         )

@@ -71,7 +71,8 @@ def report_open_phases(facts: ServiceFacts) -> list[tuple[Run, PhaseProgress]]:
 
 def _add_missed_tick(definition: PhaseDefinition, phase: PhaseProgress) -> PhaseProgress:
     """Add a problem if a slow stream's tick is overdue. Aggregators wait for a second interval, which may be hours."""
-    age_s, codes = phase["checked_s_ago"], {each["reason"] for each in phase["problems"]}
+    age_s = phase["checked_s_ago"]
+    codes = {each["reason"] for each in phase["problems"]}
     if not definition.is_stream or age_s is None or not has_check(phase) or Reason.NO_VALUES.code in codes:
         return phase
     interval_s = decode_continuous_metadata(definition.metadata).interval_s
@@ -134,10 +135,8 @@ def judge_outcomes(
     ]
     # Executions overlap, so the one that started last need not have the latest outcome.
     for run, index, phase in sorted(phases, key=lambda each: each[0].end_of(each[1]), reverse=True):
-        definition, status = (
-            run.version.definition.phases[index],
-            run.state.status_of(index, ChainTime(facts.now)),
-        )
+        definition = run.version.definition.phases[index]
+        status = run.state.status_of(index, ChainTime(facts.now))
         is_recorded = phase.status is status or (
             phase.started is not None and facts.now > phase.started.deadline + GRACE_S
         )
@@ -205,7 +204,8 @@ def judge_retries(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     """Yield each phase that is open again after a timeout. An aggregator reports only on the new attempt."""
     for run in (run for run in running_runs(facts) if not run.is_void):
         for index in run.state.open_phases:
-            definition, started = run.version.definition.phases[index], run.state.phase(index).started
+            definition = run.version.definition.phases[index]
+            started = run.state.phase(index).started
             if started is None or started.attempt <= 1 or definition.phase_type is PhaseType.CONTINUOUS:
                 continue
             if index in find_permanent_errors(facts.reports, run):
@@ -253,7 +253,8 @@ def judge_unreported(
     }
     for run in running_runs(facts):
         for index in run.state.open_phases:
-            definition, started = run.version.definition.phases[index], run.state.phase(index).started
+            definition = run.version.definition.phases[index]
+            started = run.state.phase(index).started
             is_old = started is not None and facts.now - (started.deadline - definition.timeout_s) > GRACE_S
             is_covered = definition.is_stream and (run.state.payload, definition.name) in streams
             if is_old and not is_covered and (run.label, index) not in reported:
@@ -285,7 +286,8 @@ def judge_nodes(
         yield build_problem(UNHEALTHY, reason, detail, "Report this to the AVS's team.")
     if is_checking:
         return
-    is_streaming, is_recent = any(map(has_open_stream, facts.runs)), facts.now - last_result <= EVIDENCE_S
+    is_streaming = any(map(has_open_stream, facts.runs))
+    is_recent = facts.now - last_result <= EVIDENCE_S
     if not current_reports(facts) and (is_streaming or not is_recent):
         cause = (
             "The aggregators are behind the chain" if facts.reports else "No aggregator reports its progress"

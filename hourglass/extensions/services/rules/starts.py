@@ -70,13 +70,15 @@ def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Service
 
 def _judge_continuity(facts: ServiceFacts, trigger: Trigger) -> Iterator[ServiceProblem]:
     """Yield a problem if a timer's streams should follow each other without a gap, and none is running."""
-    schedule, version = trigger.schedule, facts.latest
+    schedule = trigger.schedule
+    version = facts.latest
     timing = schedule.usage and schedule.usage.timing
     if not (
         version and version.definition.has_only_streams and timing and (rate := occurrences_per_day(timing))
     ):
         return
-    period_s, wait_s = DAY_S / rate, (schedule.next_at or 0) - facts.now
+    period_s = DAY_S / rate
+    wait_s = (schedule.next_at or 0) - facts.now
     # A longer wait is a `starts` in the future, and a shorter one is an ordinary handover.
     is_expected = period_s <= longest_stream_s(version.definition) and GRACE_S < wait_s <= period_s
     is_running = any(has_open_stream(run) for run in facts.runs if run.state.payload == timing.payload)

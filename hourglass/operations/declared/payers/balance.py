@@ -42,7 +42,8 @@ class PlannedBalance(PlannedPayer):
 
     async def add_schedule(self, overview: ScheduleOverview, definition: WorkflowDefinition) -> int | None:
         """Sponsor the schedule, which then gets the default limit of a sponsored one."""
-        becomes_sponsored, limits = await self._sponsor(overview), overview.limits
+        becomes_sponsored = await self._sponsor(overview)
+        limits = overview.limits
         if not overview.is_for_events:
             return NO_DAILY_LIMIT if becomes_sponsored else None
         if limits is not None and is_default_event_limit(limits.per_day_wei):
@@ -83,7 +84,8 @@ class PlannedBalance(PlannedPayer):
     ) -> None:
         """Start the stream after the sponsorship."""
         if timed is not None:
-            name, payload = creation.creator.workflow, describe_payload(timed.payload)
+            name = creation.creator.workflow
+            payload = describe_payload(timed.payload)
             text = f"Start the stream of {name} with {payload}, once. The balance pays."
             self.balance.later.append(Step(self.owner.chain.chain_id, text, start))
 
@@ -91,7 +93,8 @@ class PlannedBalance(PlannedPayer):
         self, version: RegisteredWorkflow, schedule: Address, payload: bytes, max_fee: str | None
     ) -> bool:
         """Report what the start locks, or why the balance cannot pay."""
-        owner, chain = self.owner, self.owner.chain
+        owner = self.owner
+        chain = self.owner.chain
         start = version.workflow_id, schedule, payload, len(version.definition.phases)
         base_fee_wei = (await chain.fees()).base_fee_wei
         try:

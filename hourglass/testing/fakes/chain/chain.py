@@ -315,7 +315,8 @@ class MemoryChain(MockStateReads):
         """Call mock contracts in one request, and return each result's first word or None."""
         await self.before("call_views")
         # The copy keeps a subclass's contracts, but neither delays nor counts each view.
-        local, words = copy(self), list[bytes | None]()
+        local = copy(self)
+        words = list[bytes | None]()
         local.before = lambda _method: asyncio.sleep(0)
         for call in calls:
             try:
@@ -577,8 +578,10 @@ def _phase_view(
     mined_block: MinedBlock, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
 ) -> PhaseView:
     """Build the result of the contract's `getPhase`. Fields that are not set yet are zero."""
-    definition, phase = workflow.definition.phases[index], execution.phase(index)
-    started, completed = phase.started, phase.completed
+    definition = workflow.definition.phases[index]
+    phase = execution.phase(index)
+    started = phase.started
+    completed = phase.completed
     opening = mined_block.state.attempt_starts.get(
         (execution.execution_id, index), AttemptStart(ChainTime(0), BlockNumber(0))
     )

@@ -86,7 +86,8 @@ class CoverCall:
         self.perform(call.to, CancelExecution(ExecutionId(arguments[0])))
 
     def _start(self, number: int, amount: int, payload: bytes, value_wei: int) -> None:
-        offer, buyer = self._cover_state.offers[number], self.progress.sender
+        offer = self._cover_state.offers[number]
+        buyer = self.progress.sender
         if keccak(payload) != offer.payload_hash:
             raise revert_error("OtherPayload", offer.payload_hash, keccak(payload))
         if offer.is_suspended:
@@ -117,7 +118,8 @@ class CoverCall:
 
     def _require_operators_until_deadline(self, workflow_id: WorkflowId, execution_id: ExecutionId) -> None:
         state = self.progress.state
-        workflow, deadline = state.workflows[workflow_id], state.execution_periods[execution_id].deadline or 0
+        workflow = state.workflows[workflow_id]
+        deadline = state.execution_periods[execution_id].deadline or 0
         for index, phase in enumerate(workflow.definition.phases):
             table = latest_table(state, workflow.operator_set(PhaseIndex(index)), phase.required_stake)
             lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
@@ -135,7 +137,8 @@ class CoverCall:
         is_running = execution.status is ExecutionStatus.RUNNING
         if is_running and self.progress.now <= (deadline or 0):
             raise revert_error("NotOver", deadline)
-        offer, amount = self._cover_state.offers[cover.offer], cover.amount_wei
+        offer = self._cover_state.offers[cover.offer]
+        amount = cover.amount_wei
         has_failed = is_running or execution.status is ExecutionStatus.FAILED
         settled = replace(cover, amount_wei=0, paid_wei=amount if has_failed else 0)
         self._update_state(covers={**self._cover_state.covers, execution_id: settled})
@@ -149,7 +152,8 @@ class CoverCall:
     # ── Changes ───────────────────────────────────────────────────────────────────────────────────────
 
     def _update_own_offer(self, number: int, **changes: Any) -> None:
-        expected, actual = self._cover_state.offers[number].underwriter, self.progress.sender
+        expected = self._cover_state.offers[number].underwriter
+        actual = self.progress.sender
         if actual != expected:
             raise revert_error("NotTheUnderwriter", str(expected).lower(), str(actual).lower())
         self._update_offer(number, **changes)

@@ -59,7 +59,8 @@ def perform_delivery_call(progress: CallState, data: bytes) -> None:
         _set_consumer(progress, workflow, phase, Consumer(account, gas_limit))
     elif data.startswith(SET_STARTER):
         starter, is_trusted = contract.decode_arguments("setStarter", data)
-        starters, pair = progress.state.starters, {(progress.sender, starter)}
+        starters = progress.state.starters
+        pair = {(progress.sender, starter)}
         progress.state = replace(progress.state, starters=starters | pair if is_trusted else starters - pair)
         fields = {"creator": progress.sender, "starter": starter, "trusted": is_trusted}
         progress.log("Deliveries", DELIVERIES, "StarterSet", **fields)
@@ -79,7 +80,8 @@ def _set_consumer(
     if not 1 <= consumer.gas_limit <= MAX_CONSUMER_GAS:
         raise DeliveriesReverted("Deliveries", "GasLimitOutOfRange", MAX_CONSUMER_GAS, consumer.gas_limit)
     new_consumer = None if consumer.account == ZERO_ADDRESS else consumer
-    phase_key, named_at = (workflow_id, phase), state.consumer_set_at
+    phase_key = (workflow_id, phase)
+    named_at = state.consumer_set_at
     before = state.consumers.get(phase_key)
     if (new_consumer and new_consumer.account) != (before and before.account):
         named_at = {**named_at, phase_key: progress.now}
@@ -90,7 +92,8 @@ def _set_consumer(
 
 
 def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
-    state, certified = progress.state, _verified_result(progress, arguments)
+    state = progress.state
+    certified = _verified_result(progress, arguments)
     consumer = state.consumers.get((certified.workflow_id, arguments.phase_index))
     if consumer is None:
         raise DeliveriesReverted("Deliveries", "NoConsumer", certified.workflow_id, arguments.phase_index)
@@ -132,7 +135,8 @@ def _check_cre_receiver_rules(
     """Apply the extra checks for a Chainlink CRE receiver: who started the execution, when, and whether the result is
     in order. Raises DeliveriesReverted.
     """
-    creator, number = certified.creator, certified.execution_number
+    creator = certified.creator
+    number = certified.execution_number
     named_at = state.consumer_set_at[certified.workflow_id, certified.phase_index]
     if not state.starts_for(creator, certified.initiator):
         raise DeliveriesReverted("Deliveries", "StartedByStranger", str(creator), str(certified.initiator))
@@ -149,8 +153,11 @@ def _check_cre_receiver_rules(
 
 def _verified_result(progress: CallState, arguments: DeliveryArguments) -> ReportedResult:
     """Verify the delivery arguments against the state machine and build the result. Raises DeliveriesReverted."""
-    machine, claimed_id, index = "WorkflowStateMachine", arguments.execution_id, arguments.phase_index
-    state, settings = progress.state, progress.home
+    machine = "WorkflowStateMachine"
+    claimed_id = arguments.execution_id
+    index = arguments.phase_index
+    state = progress.state
+    settings = progress.home
     execution = state.executions.get(claimed_id)
     if execution is None:
         raise DeliveriesReverted(machine, "UnknownExecution", claimed_id)
@@ -161,7 +168,8 @@ def _verified_result(progress: CallState, arguments: DeliveryArguments) -> Repor
     status = status_at(phase, progress.now)
     if status is not PhaseStatus.COMPLETED or phase.completed is None:
         raise DeliveriesReverted("Deliveries", "NotCompleted", int(status))
-    expected, actual = keccak(phase.completed.result), keccak(arguments.result)
+    expected = keccak(phase.completed.result)
+    actual = keccak(arguments.result)
     if expected != actual:
         raise DeliveriesReverted("Deliveries", "OtherResult", expected, actual)
     derived_id = execution_id(
@@ -181,7 +189,8 @@ def apply_call_rule(
     progress: CallState, forwarder: Address, limits: ForwarderTerms, certified: ReportedResult
 ) -> None:
     """Record that the result's calls act now. Raises ConsumerReverted if they are void or have expired."""
-    state, revert = progress.state, load_contract("ResultForwarder").encode_revert
+    state = progress.state
+    revert = load_contract("ResultForwarder").encode_revert
     terms, calls = split_terms(certified.result)
     is_decision = _is_decision(limits, certified.result)
     start = state.attempt_starts[certified.execution_id, certified.phase_index]

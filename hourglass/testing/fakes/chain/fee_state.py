@@ -18,7 +18,8 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
 )
 
-VAULT, METER = Address(b"\xf5" * ADDRESS_BYTES), Address(b"\xf6" * ADDRESS_BYTES)
+VAULT = Address(b"\xf5" * ADDRESS_BYTES)
+METER = Address(b"\xf6" * ADDRESS_BYTES)
 REIMBURSED_GAS = 250_000
 """The gas that is reimbursed for any call, since the fake does not meter gas."""
 ETHER = 10**18

@@ -34,8 +34,11 @@ from hourglass.workflow.limits import MAX_ACTION_BYTES
 from hourglass.workflow.streams.actions import ACTION_HEADER, CALL_HEADER, CHAIN_ID
 from hourglass.workflow.streams.series import interval_of
 
-MIN_MAX_AGE_S, MAX_MAX_AGE_S = 120, 600
-MAX_CLOCK_LEAD_S, KNOWN_HASHES, RESERVED_GAS = 60, 256, 10_000
+MIN_MAX_AGE_S = 120
+MAX_MAX_AGE_S = 600
+MAX_CLOCK_LEAD_S = 60
+KNOWN_HASHES = 256
+RESERVED_GAS = 10_000
 CHECKS_GAS = 200_000
 """The gas that an update uses before its first call."""
 DEPOSIT_WEI = 10 * 10**18
@@ -181,7 +184,8 @@ def _require_current(
 
 
 def _verify(call: CallState, forwarder: StoredForwarder, proof: StreamProof) -> None:
-    time, operator_set = proof.signed.time, forwarder.source.operator_set
+    time = proof.signed.time
+    operator_set = forwarder.source.operator_set
     if proof.signed.value and time + forwarder.max_age_s < call.now:
         raise _error("CallExpired", time)
     if time > call.now + MAX_CLOCK_LEAD_S:
@@ -224,7 +228,8 @@ def _unpack_calls(call: CallState, packed: bytes) -> Iterator[tuple[Address, byt
 
 def _make_call(call: CallState, address: Address, target: Address, data: bytes, gas_limit: int) -> None:
     """Call a contract model. If the forwarder has a mock consumer, that stands in for all other targets."""
-    allowed, models = call.state.forwarders[address].allowed, call.state.models
+    allowed = call.state.forwarders[address].allowed
+    models = call.state.models
     selector = data[:SELECTOR_BYTES].ljust(SELECTOR_BYTES, b"\0")
     if allowed is not None and not any(to == target and data.startswith(prefix) for to, prefix in allowed):
         raise _error("CallNotAllowed", target, selector)
@@ -246,7 +251,8 @@ def _make_call(call: CallState, address: Address, target: Address, data: bytes, 
 
 def _notify_mock(call: CallState, address: Address, proof: StreamProof) -> None:
     """Pass an action to the forwarder's mock consumer. Its exception counts as a revert of the first call."""
-    state, value = call.state, proof.signed.value
+    state = call.state
+    value = proof.signed.value
     source = state.forwarders[address].source
     execution = proof.compute_execution_id(source)
     reported = state.reported_result(execution, proof.execution_number, source.phase_index, value)

@@ -54,7 +54,8 @@ class MemoryInitiators:
 
     async def read_named_consumers(self, phases: Sequence[VersionPhase]) -> dict[VersionPhase, NamedConsumer]:
         """Return the entries of those phases that have ever had a consumer on the source chain."""
-        state, named = (await self.chain.visible_head_with_state()).state, {}
+        state = (await self.chain.visible_head_with_state()).state
+        named = {}
         for phase in filter(state.consumer_set_at.__contains__, phases):
             consumer = state.consumers.get(phase)
             account = ZERO_ADDRESS if consumer is None else consumer.account
@@ -77,12 +78,14 @@ class MemoryInitiators:
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""
-        fees, at_cost = self.chain.visible_state.fees, self.chain.visible_state.at_cost
+        fees = self.chain.visible_state.fees
+        at_cost = self.chain.visible_state.at_cost
         if at_cost.is_installed:
             return execution_id in at_cost.escrows
         return fees.is_installed and execution_id in fees.deposits
 
     async def pays_for_deliveries(self, creator: Address) -> bool:
         """Return True if the creator can still reimburse a delivery. Only the fake `AtCostVault` does so."""
-        vault, today = self.chain.visible_state.at_cost, self.chain.ledger.head.timestamp // DAY_S
+        vault = self.chain.visible_state.at_cost
+        today = self.chain.ledger.head.timestamp // DAY_S
         return vault.is_installed and vault.available(creator, DELIVERIES, today) > 0

@@ -54,7 +54,8 @@ BLOCK_TIME_S = 1
 GAS_USED = 250_000
 """The gas of every transaction for which the fake `AtCostVault` has no figure, since the fake does not meter gas."""
 BASE_FEE_WEI = 10**9
-ENOUGH_GAS, ENOUGH_FEE_WEI = 1_000_000, 1_000 * BASE_FEE_WEI
+ENOUGH_GAS = 1_000_000
+ENOUGH_FEE_WEI = 1_000 * BASE_FEE_WEI
 REPLACEMENT_PERCENT = 110
 """The minimum fee of a replacement transaction, as a percentage of the original's fee. Real nodes have the same rule.
 """
@@ -233,13 +234,15 @@ class Ledger:
         if after_s < 1:
             raise ValueError("a block's timestamp must be later than its parent's")
         parent = self.latest_block
-        number, time = BlockNumber(parent.header.number + 1), ChainTime(parent.header.timestamp + after_s)
+        number = BlockNumber(parent.header.number + 1)
+        time = ChainTime(parent.header.timestamp + after_s)
         included = self._executable_transactions()
         parts = parent.header.hash + b"".join(transaction.tx_hash for transaction in included)
         header = Block(
             number, self._block_hash(parts, time), parent.header.hash, time, base_fee_wei=self.base_fee_wei
         )
-        state, nonces = parent.state, dict(parent.nonces)
+        state = parent.state
+        nonces = dict(parent.nonces)
         events: list[LoggedEvent] = []
         deliveries: list[LoggedDeliveryEvent] = []
         logs: list[ChainLog] = []
@@ -248,7 +251,8 @@ class Ledger:
             self._pool.remove(transaction)
             nonces[transaction.sender] = transaction.plan.nonce + 1
             executor, succeeded = self._execute_transaction(transaction, header, state)
-            state, block_ref = executor.state, (header.number, header.hash)
+            state = executor.state
+            block_ref = (header.number, header.hash)
             machine_events: list[LoggedEvent] = []
             for index, event in enumerate(executor.events, len(events) + len(deliveries) + len(logs)):
                 if isinstance(event, ConsumerSet | Delivered):

@@ -69,7 +69,8 @@ class MeterCall:
         period = self._charge(stream, signed)
         if period.first_tick != first_tick:
             raise revert_error("OtherPeriod", period.first_tick)
-        previous, operators = -1, self.call.fees.stream(stream).progress.operators
+        previous = -1
+        operators = self.call.fees.stream(stream).progress.operators
         for index, _ in absences:
             if not previous < index < operators:
                 raise revert_error("InvalidAbsence", index)
@@ -81,7 +82,8 @@ class MeterCall:
     def _charge(self, stream: StreamId, signed: SignedTick) -> Period:
         """Verify the tick, pay the protocol and reserve the operators' part. Return the period without absences."""
         execution, workflow = self.call.execution_and_workflow(stream.execution, stream.phase)
-        started, phase = execution.phase(stream.phase).started, workflow.definition.phases[stream.phase]
+        started = execution.phase(stream.phase).started
+        phase = workflow.definition.phases[stream.phase]
         has_failed = execution.phase(stream.phase).status is PhaseStatus.FAILED
         if started is None or started.attempt != stream.attempt or has_failed or not phase.is_stream:
             raise revert_error("NotACurrentStream", stream.phase, stream.attempt)
@@ -105,13 +107,15 @@ class MeterCall:
         return Period(before.last_tick + 1, last_tick, ticks, self.call.sender, ())
 
     def _begin(self, stream: StreamId, phase: PhaseDefinition, table: AnyTable) -> SettledPart:
-        fees, interval_s = self.call.fees, interval_of(phase)
+        fees = self.call.fees
+        interval_s = interval_of(phase)
         price = fees.bills[stream.execution].rate.tick_price(interval_s)
         per_tick = price - fees.protocol_share(price)
         return SettledPart(table.reference_timestamp, len(table.operators), interval_s, 0, 0, 0, per_tick)
 
     def _due_ticks(self, started: PhaseStarted, interval_s: int) -> int:
-        now, ended_at = self.call.now, self.call.fees.deposits[started.execution_id].ended_at
+        now = self.call.now
+        ended_at = self.call.fees.deposits[started.execution_id].ended_at
         until = min(now, ended_at + NOTICE_S) if ended_at else now
         started_at = self.call.state.attempt_starts[started.execution_id, started.phase_index].at
         return -(-(min(until + 1, started.deadline) - started_at) // interval_s)
@@ -132,7 +136,8 @@ class MeterCall:
         self._report_once(stream, STREAM_END)
 
     def _divide(self, execution: ExecutionId, progress: SettledPart, ticks: int) -> None:
-        bill, to_operators = self.call.fees.bills[execution], ticks * progress.per_tick
+        bill = self.call.fees.bills[execution]
+        to_operators = ticks * progress.per_tick
         self.call.fees = self.call.fees.with_bill(execution, reserved=bill.reserved + to_operators)
         to_protocol = ticks * bill.rate.tick_price(progress.interval_s) - to_operators
         self._pay(execution, self.call.fees.protocol_recipient, to_protocol)
@@ -153,7 +158,8 @@ class MeterCall:
         self._reimburse(stream.execution)
 
     def _report_once(self, stream: StreamId, key: int) -> None:
-        reported, report = self.call.fees.stream(stream).reported, (key, self.call.sender)
+        reported = self.call.fees.stream(stream).reported
+        report = (key, self.call.sender)
         if report in reported:
             raise revert_error("AlreadyReportedBy", self.call.sender)
         self.call.fees = self.call.fees.with_stream(stream, reported=reported | {report})
@@ -177,7 +183,8 @@ class MeterCall:
         closes_at = deposit.ended_at and deposit.ended_at + bill.rate.window_s
         if not closes_at or self.call.now < closes_at:
             raise revert_error("BillNotDue", closes_at)
-        payer, refund = self.call.execution(execution).initiator, deposit.amount - bill.reserved
+        payer = self.call.execution(execution).initiator
+        refund = deposit.amount - bill.reserved
         if self.call.sender in self.call.state.aggregators:
             refund -= self._reimburse(execution)
         self.call.fees = self.call.fees.with_bill(execution, is_closed=True, gas_left=0)
@@ -196,7 +203,8 @@ class MeterCall:
         before, signed, claimed = (
             ticks * progress.per_tick * operator.weights[0] // table.total_weights[0] for ticks in marks
         )
-        earned, returned = signed - before, claimed - signed
+        earned = signed - before
+        returned = claimed - signed
         reserved = self.call.fees.bills[stream.execution].reserved
         self.call.fees = self.call.fees.with_bill(stream.execution, reserved=reserved - earned - returned)
         shares = {"operator": operator.address, "earned": earned, "returned": returned}
@@ -206,8 +214,10 @@ class MeterCall:
 
     def _advance_claim(self, stream: StreamId, index: int) -> tuple[int, int, int]:
         """Mark an operator's ticks as claimed. Return the ticks claimed before, those signed, and those claimed now."""
-        stored, bill = self.call.fees.stream(stream), self.call.fees.bills.get(stream.execution)
-        before, signed = stored.claimed.get(index, 0), stored.progress.ticks - stored.missed(index)
+        stored = self.call.fees.stream(stream)
+        bill = self.call.fees.bills.get(stream.execution)
+        before = stored.claimed.get(index, 0)
+        signed = stored.progress.ticks - stored.missed(index)
         claimed = stored.progress.ticks if bill is not None and bill.is_closed else signed
         if claimed <= before:
             raise revert_error("NothingToClaim", index)

@@ -23,7 +23,8 @@ REIMBURSED_GAS = 500_000
 class RenewalCall(DepositorCall[StoredRenewalAccount]):
     """One call of `Renewals` or of a renewal account."""
 
-    records, reimbursed_gas = "renewal_accounts", REIMBURSED_GAS
+    records = "renewal_accounts"
+    reimbursed_gas = REIMBURSED_GAS
 
     def execute(self, call: CallContract) -> None:
         """Execute the call. Raises RevertedError where the real contract would revert."""
@@ -54,7 +55,8 @@ class RenewalCall(DepositorCall[StoredRenewalAccount]):
         self._store(StoredRenewalAccount(owner, SpendingLimits(*limits), call.value_wei))
 
     def _renew(self, original: ExecutionId) -> None:
-        progress, account = self.progress, self._record
+        progress = self.progress
+        account = self._record
         if progress.sender not in (account.owner, *progress.state.aggregators):
             raise revert_error("RenewalNotAllowed", progress.sender)
         if account.is_paused or not account.limits.runs:
@@ -76,8 +78,11 @@ class RenewalCall(DepositorCall[StoredRenewalAccount]):
         )
 
     def _is_renewable(self, execution: ExecutionState) -> bool:
-        state, owner, initiator = self.progress.state, self._record.owner, execution.initiator
-        workflow, schedule = state.workflows[execution.workflow_id], state.schedules.get(initiator)
+        state = self.progress.state
+        owner = self._record.owner
+        initiator = execution.initiator
+        workflow = state.workflows[execution.workflow_id]
+        schedule = state.schedules.get(initiator)
         starters = (initiator,) if schedule is None else (initiator, schedule.owner)
         return (
             workflow.creator == owner
@@ -91,7 +96,8 @@ class RenewalCall(DepositorCall[StoredRenewalAccount]):
 
     def _record_new_tables(self, name: str, old: ExecutionState, new: ExecutionState) -> int:
         """Record the tables that are new to the stream. Return the newest timestamp, or 0 if there is none."""
-        replaced, renewed = _newest_tables(old), self._record.renewed_under
+        replaced = _newest_tables(old)
+        renewed = self._record.renewed_under
         fresh = {
             (name, old.payload, operator_set): timestamp
             for operator_set, timestamp in _newest_tables(new).items()

@@ -83,7 +83,8 @@ class DepositorCall(Generic[Record]):
         self._store(replace(self._record, **changes))
 
     def _start_latest(self, creator: Address, name: str, payload: bytes) -> tuple[ExecutionId, int]:
-        state, home = self.progress.state, self.progress.home
+        state = self.progress.state
+        home = self.progress.home
         if (version := state.versions.get((creator, name))) is None:
             raise revert_error("NoWorkflow", str(creator).lower(), name)
         latest = workflow_id(home.chain_id, home.state_machine, creator, name, version)
@@ -104,7 +105,8 @@ class DepositorCall(Generic[Record]):
         return fee + gas_wei
 
     def _spend(self, amount: int) -> None:
-        record, today = self._record, self.progress.now // DAY_S
+        record = self._record
+        today = self.progress.now // DAY_S
         total_today = amount + (record.spent_wei if record.spent_on == today else 0)
         if total_today > record.limits.per_day_wei:
             raise revert_error("DailyLimitReached", record.limits.per_day_wei, total_today)
@@ -119,7 +121,8 @@ class DepositorCall(Generic[Record]):
 class ScheduleCall(DepositorCall[StoredSchedule]):
     """One call of `Schedules` or of a schedule."""
 
-    records, reimbursed_gas = "schedules", REIMBURSED_GAS
+    records = "schedules"
+    reimbursed_gas = REIMBURSED_GAS
 
     def execute(self, call: CallContract) -> None:
         """Execute the call. Raises RevertedError where the real contract would revert."""
@@ -159,7 +162,8 @@ class ScheduleCall(DepositorCall[StoredSchedule]):
             creator, workflow, schedule = decode_terms(terms, UNLIMITED_RUNS)
             kind = TimedScheduleState(schedule, None)
         else:
-            creator, workflow = terms[0], terms[1]
+            creator = terms[0]
+            workflow = terms[1]
             kind = EventScheduleState(terms[2], tuple(terms[3]), BlockNumber(0), *at_least)
         owner = self.progress.sender
         new_address = _derive_schedule_address(owner, terms, 0)
@@ -217,14 +221,16 @@ class ScheduleCall(DepositorCall[StoredSchedule]):
     # ── Timed schedules ───────────────────────────────────────────────────────────────────────────────
 
     def _start_due_occurrence(self) -> None:
-        record, now = self._record, self.progress.now
+        record = self._record
+        now = self.progress.now
         assert isinstance(record.kind, TimedScheduleState)
         if record.is_paused:
             raise revert_error("Paused")
         found = record.kind.due_occurrence(record.limits.runs, now)
         if found.at is None:
             raise revert_error("NotDue", found.later or 0)
-        first, terms = record.kind.next_at, record.kind.schedule
+        first = record.kind.next_at
+        terms = record.kind.schedule
         if first is not None and found.at > first:
             self.progress.log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
         self._update(kind=replace(record.kind, next_at=next_occurrence_after(terms, found.at)))
@@ -354,7 +360,9 @@ class ScheduleCall(DepositorCall[StoredSchedule]):
         """Start an execution for an event. The caller's gas is reimbursed if the caller is the schedule's owner or an
         allowlisted aggregator.
         """
-        record, sender, event = self._record, self.progress.sender, decode_event_payload(payload)
+        record = self._record
+        sender = self.progress.sender
+        event = decode_event_payload(payload)
         assert event is not None
         if record.is_paused or record.limits.runs == 0:
             raise revert_error("Paused")

@@ -92,8 +92,10 @@ class MemorySchedules(LogBasedSchedules):
 
     async def quote_funding(self, address: Address, workflow: RegisteredWorkflow) -> Funding:
         """Return an account's fee and refunds. The fake's fees do not depend on the payload."""
-        head, definition = await self.chain.visible_head_with_state(), workflow.definition
-        state, fee_wei = head.state, quote_start(head.state, definition)
+        head = await self.chain.visible_head_with_state()
+        definition = workflow.definition
+        state = head.state
+        fee_wei = quote_start(head.state, definition)
         if not state.at_cost.is_installed:
             return Funding(definition, fee_wei, state.fees.rate, state.fees.credits.get(address, 0))
         funding = Funding(
@@ -137,7 +139,8 @@ class MemorySchedules(LogBasedSchedules):
         self, sender: Address, schedule: Address, data: bytes
     ) -> StartOccurrence | StartRejection:
         """Simulate a start, and return either the call to send or the reason why the start would fail."""
-        call, ledger = StartOccurrence(schedule, data), self.chain.ledger
+        call = StartOccurrence(schedule, data)
+        ledger = self.chain.ledger
         price = ledger.base_fee_wei + PRIORITY_FEE_WEI
         state = (await self.chain.visible_head_with_state()).state
         stored = state.schedules.get(schedule) or state.renewal_accounts.get(schedule)
@@ -176,9 +179,12 @@ def _build_overview(
     )
     match record.kind:
         case TimedScheduleState() as times:
-            starts, awaits, next_at = times.schedule.when, None, times.next_at if record.limits.runs else None
+            starts = times.schedule.when
+            awaits = None
+            next_at = times.next_at if record.limits.runs else None
         case EventScheduleState() as events:
-            starts, next_at = describe_trigger(events.emitter, events.topics), None
+            starts = describe_trigger(events.emitter, events.topics)
+            next_at = None
             topics = from_stored_filter(events.topics)
             awaits = EventSchedule(
                 address, record.workflow, events.emitter, topics, events.since, events.at_least
@@ -222,7 +228,8 @@ class MemoryRenewals(RenewalAccounts):
     schedules: MemorySchedules
 
     def __init__(self, chain: MemoryChain) -> None:
-        self.chain, self.schedules = chain, MemorySchedules(chain)
+        self.chain = chain
+        self.schedules = MemorySchedules(chain)
 
     async def is_account(self, creator: Address, address: Address) -> bool:
         """Return True if `address` is the creator's account."""
@@ -231,7 +238,8 @@ class MemoryRenewals(RenewalAccounts):
 
     async def account_of(self, creator: Address) -> RenewalAccount | None:
         """Return the creator's account, or None if the creator has none."""
-        head, address = await self.chain.visible_head_with_state(), renewal_account_address(creator)
+        head = await self.chain.visible_head_with_state()
+        address = renewal_account_address(creator)
         state = head.state
         stored = state.renewal_accounts.get(address)
         if stored is None:

@@ -79,7 +79,8 @@ def apply_submit_result(
         raise revert_error("InvalidTaskStatus", TaskStatus.CREATED, status)
     if block.timestamp <= record.created_at:
         raise revert_error("TimestampAtCreation")
-    task, certificate = record.created, call.certificate
+    task = record.created
+    certificate = call.certificate
     if certificate.reference_timestamp != task.reference_timestamp:
         raise revert_error("InvalidReferenceTimestamp")
     if certificate.message_hash != task_message_hash(call.task_hash, call.result):

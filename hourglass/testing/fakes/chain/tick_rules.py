@@ -17,7 +17,8 @@ from hourglass.workflow.streams.latest import StreamFormat
 
 NOTICE_S = 30
 """Seconds after an execution's end in which certified ticks are still charged."""
-MIN_WINDOW_S, MAX_WINDOW_S = 60, 7 * 86_400
+MIN_WINDOW_S = 60
+MAX_WINDOW_S = 7 * 86_400
 
 
 class SignedTick(NamedTuple):
@@ -35,7 +36,8 @@ def certified_count(
     """Return the count of certified values that a tick signs. Raises RevertedError unless a quorum signed it."""
     if not signed.tick or len(signed.value) < HEADER_BYTES or signed.value[0] not in tuple(StreamFormat):
         raise revert_error("TickNotCertified", signed.tick)
-    home, operator_set = call.home, started.operator_set
+    home = call.home
+    operator_set = started.operator_set
     if (table := call.state.table(operator_set, started.reference_timestamp)) is None:
         raise revert_error("ReferenceTimestampDoesNotExist")
     try:

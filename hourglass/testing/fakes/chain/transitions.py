@@ -146,7 +146,8 @@ class CallState:
 
     def _notify_vault(self, event: ExecutionEvent, execution: ExecutionState) -> None:
         """Pay for a completed phase from the escrow, or return the escrow of an execution that has ended."""
-        fees, execution_id = self.fees, execution.execution_id
+        fees = self.fees
+        execution_id = execution.execution_id
         deposit = fees.deposits[execution_id]
         if isinstance(event, PhaseCompleted):
             fee = fees.phase_fee_wei
@@ -170,7 +171,8 @@ class CallState:
         unchanged.
         """
         execution, workflow = self.execution_and_workflow(execution_id, index)
-        phase, operator_set = workflow.definition.phases[index], workflow.operator_set(index)
+        phase = workflow.definition.phases[index]
+        operator_set = workflow.operator_set(index)
         before = execution.phase(index)
         deadline = self._deadline(execution_id, phase.timeout_s)
         table = table_for_new_attempt(self.state, operator_set, phase.required_stake, self.now)

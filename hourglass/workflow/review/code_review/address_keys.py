@@ -313,7 +313,8 @@ def _is_hashed(container: ast.expr, names: NameResolver) -> bool:
 
 
 def _can_miss(key: ast.expr, container: ast.expr, forms: FormInference, names: NameResolver) -> bool:
-    wanted, stored = forms.of(key), forms.of(container)
+    wanted = forms.of(key)
+    stored = forms.of(container)
     if not (wanted and stored and any(is_address for _, is_address in wanted | stored)):
         return False
     wanted_forms = {form for form, _ in wanted}

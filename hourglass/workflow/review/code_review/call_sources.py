@@ -158,7 +158,8 @@ class CallSources:
                 func=ast.Attribute(value=owner, attr=name)
                 | ast.Subscript(value=owner, slice=ast.Constant(value=str(name)))
             ):
-                name, kind = name.partition("(")[0], self._type_of(owner)
+                name = name.partition("(")[0]
+                kind = self._type_of(owner)
                 return (
                     name if kind is Contract or (kind is NOTHING and name in self._distinctive_names) else ""
                 )
@@ -213,7 +214,9 @@ class _Uses:
     """Judges an expression by the code around it."""
 
     def __init__(self, sources: CallSources) -> None:
-        self.sources, self.names, self.parents = sources, sources.names, sources.names.parents
+        self.sources = sources
+        self.names = sources.names
+        self.parents = sources.names.parents
 
     def only_simulates(self, node: ast.Await) -> bool:
         """Return True for a statement that reads an action, unless it is a test for a revert."""

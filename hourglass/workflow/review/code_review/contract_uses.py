@@ -83,7 +83,8 @@ def _check_use(node: ast.Call | ast.Attribute | ast.Subscript, names: NameResolv
 def _check_signature_use(
     node: ast.Call, names: NameResolver, signature: Any, values: list[Any], is_complete: bool
 ) -> None:
-    method, name = chain_method(node, names), names.resolve(node.func).qualified_name
+    method = chain_method(node, names)
+    name = names.resolve(node.func).qualified_name
     if method == "call" or name == "hourglass.call_returns_true":
         function = parse_function_signature(signature)
         if is_complete:

@@ -15,7 +15,8 @@ CONSTRUCTORS = "hourglass.workflow.authoring.triggers"
 
 def review_conditions(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
     """Yield a finding for each phase or condition that the file of a conditional phase uses as a truth value."""
-    sources, reviewed = SourceCache(read), set()
+    sources = SourceCache(read)
+    reviewed = set()
     for phase in workflow.phases:
         function = ResolvedName("", phase.handler).python_function() if phase.trigger_condition else None
         if function is None or (file := function.__code__.co_filename) in reviewed:
@@ -23,7 +24,8 @@ def review_conditions(workflow: Workflow, read: ReadSource) -> Iterator[CodeFind
         reviewed.add(file)
         if sources.find_function_node(function) is None:
             continue
-        tree, names = sources.trees[file], function.__globals__
+        tree = sources.trees[file]
+        names = function.__globals__
         # Inside a function, only a decorator's condition is certain to be one, whatever its variables are.
         conditions = {
             each for argument in _condition_arguments(tree) for each in _outside_functions(argument)

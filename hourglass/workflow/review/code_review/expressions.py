@@ -112,7 +112,8 @@ def _is_returned_unawaited(collection: ast.expr, names: NameResolver) -> bool:
     """Return True if an async function returns this collection of coroutines, although its return type is not
     awaitable.
     """
-    parent, function = names.parents.get(collection), _enclosing_function(collection, names)
+    parent = names.parents.get(collection)
+    function = _enclosing_function(collection, names)
     if not isinstance(parent, ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
         return False
     return function.returns is not None and not any(

@@ -26,7 +26,8 @@ _SharedRead = tuple[str, ast.Name, int, str]
 
 def review_loops(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
     """Yield a finding for each read of a loop's variable that several phases share."""
-    sources, readers = SourceCache(read), dict[_SharedRead, list[str]]()
+    sources = SourceCache(read)
+    readers = dict[_SharedRead, list[str]]()
     for phase in workflow.phases:
         for shared in _find_loop_reads([start for start, _, _ in entry_points_of(phase)], sources):
             readers.setdefault(shared, []).append(phase.name)

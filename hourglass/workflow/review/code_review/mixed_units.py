@@ -50,7 +50,8 @@ class Unit(NamedTuple):
         return self.is_fraction != other.is_fraction or (are_known and self.decimals != other.decimals)
 
 
-UNSCALED, SOME_FRACTION = Unit(0, True), Unit(None, True)
+UNSCALED = Unit(0, True)
+SOME_FRACTION = Unit(None, True)
 
 
 def review_units(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
@@ -190,7 +191,8 @@ class _Units:
 
     def _scale(self, node: ast.expr, operator: ast.operator, factor: ast.expr) -> Unit | None:
         """Return the unit of a scaled number times or over a constant. A power of ten may convert it."""
-        unit, value = self.unit_of(node), self._value_of(factor)
+        unit = self.unit_of(node)
+        value = self._value_of(factor)
         if unit is None or not unit.decimals or not isinstance(value, NUMBERS):
             return None
         is_fraction = unit.is_fraction or isinstance(operator, ast.Div) or not isinstance(value, int)

@@ -55,7 +55,8 @@ class NameResolver:
     """Resolves names within the scope of one function."""
 
     def __init__(self, function: FunctionType, node: ast.AST) -> None:
-        self.function, self.node = function, node
+        self.function = function
+        self.node = node
         self.parents = {child: each for each in ast.walk(node) for child in ast.iter_child_nodes(each)}
         stored = Counter(_assigned_names(node))
         self._locals = dict.fromkeys(stored, UNKNOWN) | dict(_local_imports(node))

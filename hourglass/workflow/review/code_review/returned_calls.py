@@ -27,13 +27,16 @@ def find_returned_calls(handler: object, read: ReadSource) -> Iterator[ReturnedC
     """Follow return values through variables, lists and the author's functions. Reads are omitted."""
     if (first := ResolvedName("", handler).python_function()) is None:
         return
-    sources, pending, seen = SourceCache(read), [first], set[FunctionType]()
+    sources = SourceCache(read)
+    pending = [first]
+    seen = set[FunctionType]()
     while pending:
         function = pending.pop()
         if function in seen or (node := sources.find_user_function(function, first)) is None:
             continue
         seen.add(function)
-        names, file = NameResolver(function, node), function.__code__.co_filename.rpartition("/")[2]
+        names = NameResolver(function, node)
+        file = function.__code__.co_filename.rpartition("/")[2]
         for value in _returned_values(node):
             line = f"{file}, line {value.lineno}"
             if isinstance(call := constant_of(value, names), Call) and call.function is not None:
@@ -50,7 +53,8 @@ def find_returned_calls(handler: object, read: ReadSource) -> Iterator[ReturnedC
 
 def _returned_values(function: ast.AST) -> Iterator[ast.expr]:
     """Yield the expressions that the function may return, alone or in a list."""
-    nodes, followed = list(own_nodes(function)), set[str]()
+    nodes = list(own_nodes(function))
+    followed = set[str]()
     pending = [node.value for node in nodes if isinstance(node, ast.Return) and node.value]
     while pending:
         match value := pending.pop():
@@ -76,7 +80,8 @@ def _returned_values(function: ast.AST) -> Iterator[ast.expr]:
 
 def _last_values(nodes: list[ast.AST], variable: str) -> list[ast.expr]:
     """Return what is added to a variable, and its last assignment. An earlier one may be a call that is only read."""
-    assigned, added = list[ast.expr](), list[ast.expr]()
+    assigned = list[ast.expr]()
+    added = list[ast.expr]()
     for node in nodes:
         match node:
             case (

@@ -168,7 +168,8 @@ def _review_function(
         for start, is_deterministic, is_on_loop in starts
         if (function := ResolvedName("", start).python_function()) is not None
     ]
-    pending, seen = list(entries), set[_FunctionVisit]()
+    pending = list(entries)
+    seen = set[_FunctionVisit]()
     findings: dict[CodeFinding, CodeFinding] = {}
     while pending:
         visit = pending.pop()
@@ -237,7 +238,8 @@ class SourceCache:
 
     def find_user_function(self, function: FunctionType, entry_point: FunctionType) -> ast.AST | None:
         """Return the function's AST node if it is defined under the entry point's directory and is not library code."""
-        file, folder = function.__code__.co_filename, entry_point.__code__.co_filename.rpartition("/")[0]
+        file = function.__code__.co_filename
+        folder = entry_point.__code__.co_filename.rpartition("/")[0]
         is_library = "site-packages" in file or function.__module__.startswith("hourglass.")
         return self.find_function_node(function) if file.startswith(folder) and not is_library else None
 

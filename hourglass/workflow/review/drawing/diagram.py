@@ -88,7 +88,8 @@ def format_threshold(basis_points: int) -> str:
 
 def _build_edges(definition: WorkflowDefinition) -> Iterator[DiagramEdge]:
     for number, phase in enumerate(definition.phases):
-        index, fallback = PhaseIndex(number), phase.fallback
+        index = PhaseIndex(number)
+        fallback = phase.fallback
         # A fallback has the same dependencies as its primary phase, so only the edge from that phase is drawn.
         if index not in definition.fallbacks:
             yield from (DiagramEdge(dependency, index, False) for dependency in phase.dependencies)

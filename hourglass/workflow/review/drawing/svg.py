@@ -92,7 +92,8 @@ def edge_path(points: Sequence[tuple[float, float]]) -> str:
             steps.append(f"C{x:g} {half:g} {to_x:g} {half:g} {to_x:g} {to_y:g}")
         else:
             steps.append(f"L{to_x:g} {to_y:g}")
-        x, y = to_x, to_y
+        x = to_x
+        y = to_y
     return " ".join(steps)
 
 
@@ -137,7 +138,8 @@ def _wrap(text: str) -> list[str]:
 def _truncate(text: str, cells: int, ellipsis: str = ELLIPSIS) -> str:
     if _display_width(text) <= cells:
         return text
-    kept, room = "", cells - len(ellipsis)
+    kept = ""
+    room = cells - len(ellipsis)
     for character in text:
         room -= _display_width(character)
         if room < 0:

@@ -98,7 +98,8 @@ def _decode_key_list(encoded: bytes) -> KeyList:
     names: list[str] = []
     offset = LENGTH_BYTES
     while offset < len(encoded):
-        length, start = encoded[offset], offset + 1
+        length = encoded[offset]
+        start = offset + 1
         offset = start + (length or WORD_BYTES)
         if offset > len(encoded) or length > MAX_KEY_BYTES or len(names) == MAX_KEYS:
             raise ValueError(

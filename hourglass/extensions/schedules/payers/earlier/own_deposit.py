@@ -37,7 +37,8 @@ class OwnDepositPayer(SchedulePayer):
 
     def forecast(self, usage: Usage, funding: Funding) -> ScheduleOverview:
         """Forecast the deposit together with its refunds."""
-        schedule, price_wei = self.schedule, usage.gas_price_wei
+        schedule = self.schedule
+        price_wei = usage.gas_price_wei
         start_wei = funding.fee_wei + _start_gas(usage, funding) * price_wei
         runway = forecast_depletion(schedule.balance_wei, schedule.next_at, usage, funding)
         return replace(
@@ -52,10 +53,8 @@ class OwnDepositPayer(SchedulePayer):
 
     def foresee_obstacle(self, usage: Usage) -> str:
         """Check the deposit and the limit against a start's whole payment."""
-        start_wei, funds_wei = (
-            self.schedule.start_wei or 0,
-            self.schedule.balance_wei + self.schedule.credit_wei,
-        )
+        start_wei = self.schedule.start_wei or 0
+        funds_wei = self.schedule.balance_wei + self.schedule.credit_wei
         if 0 < funds_wei < start_wei:
             return f"DepositTooSmall({start_wei}, {funds_wei})"
         return self._check_daily_limit(usage, start_wei)
@@ -104,7 +103,9 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
 
     The estimate errs early: it assumes that every phase runs, and ignores refunds that are still locked.
     """
-    timing, spent, definition = usage.timing, usage.spent, funding.definition
+    timing = usage.timing
+    spent = usage.spent
+    definition = funding.definition
     gas_wei = _start_gas(usage, funding) * usage.gas_price_wei
     if not (start_wei := funding.fee_wei + gas_wei):
         return Runway()
@@ -114,7 +115,8 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
         cost = estimate_execution(definition, funding.tariff)
         cost += Cost(_start_gas(usage, funding) - funding.tariff.start_gas())
         kept_wei = min(start_wei, usage.pricing(funding.tariff).charge(funding.load(timing), cost))
-    reserve_wei, is_on_demand = start_wei, starts_on_demand(definition, timing)
+    reserve_wei = start_wei
+    is_on_demand = starts_on_demand(definition, timing)
     if is_on_demand:
         reserve_wei = max(start_wei, min((1 + SPARE_ACTIONS) * start_wei, usage.per_day_wei))
     starts = 0 if timing is None else estimate_starts_per_day(timing, find_idle_s(definition))

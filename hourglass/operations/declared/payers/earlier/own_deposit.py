@@ -37,7 +37,9 @@ class PlannedDeposit(PlannedPayer):
 
     async def describe_allowance(self, creation: NewSchedule) -> str:
         """Count each start's whole payment against the limit."""
-        owner, limits, timed = self.owner, creation.limits, next(iter(creation.starts.times), None)
+        owner = self.owner
+        limits = creation.limits
+        timed = next(iter(creation.starts.times), None)
         start_wei, _ = await estimate_start(owner.chain, creation.version, owner.address, timed, limits)
         return f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
 
@@ -60,7 +62,8 @@ class PlannedDeposit(PlannedPayer):
         self, creation: NewSchedule, existing: ScheduleOverview | None, timed: Schedule | None, start: Action
     ) -> None:
         """Note low limits and missing funds, and start the stream if its schedule can pay."""
-        plan, name = self.plan, creation.creator.workflow
+        plan = self.plan
+        name = creation.creator.workflow
         await self._note_low_limits(creation, existing)
         lacks_tokens = await self._note_missing_tokens(creation, existing)
         if timed is None:
@@ -92,11 +95,15 @@ class PlannedDeposit(PlannedPayer):
 
         The starts that `publish` sends ignore the limits, so the next occurrence would be the first to fail.
         """
-        creator, timed = creation.creator, next(iter(creation.starts.times), None)
+        creator = creation.creator
+        timed = next(iter(creation.starts.times), None)
         if existing is None:
-            initiator, balance_wei, limits = creator.creator, creator.deposit_wei, creation.limits
+            initiator = creator.creator
+            balance_wei = creator.deposit_wei
+            limits = creation.limits
         elif existing.is_active and existing.limits is not None:
-            initiator, balance_wei = existing.schedule, await self._spendable_wei(existing)
+            initiator = existing.schedule
+            balance_wei = await self._spendable_wei(existing)
             limits = with_budget(existing.limits, self.budget)
         else:
             return
@@ -115,12 +122,14 @@ class PlannedDeposit(PlannedPayer):
     ) -> str:
         """Return why a schedule cannot pay the fee of its first start, with the remedy, or ""."""
         if existing is None:
-            initiator, wei = self.owner.address, int(self.budget.deposit)
+            initiator = self.owner.address
+            wei = int(self.budget.deposit)
             remedy = (
                 "Raise `funding.schedules.deposit` before the schedule is created, or top it up afterwards"
             )
         else:
-            initiator, wei = existing.schedule, await self._spendable_wei(existing)
+            initiator = existing.schedule
+            wei = await self._spendable_wei(existing)
             remedy = f"Run `hourglass schedule deposit {initiator} ETHER`"
         fee_wei = await quote_ether_fee(self.owner.chain, version, initiator, timed.payload)
         if fee_wei <= wei:

@@ -139,7 +139,8 @@ class Balances:
 
     def pay_delivery(self, payer: Address, spender: Address) -> None:
         """Reimburse a delivery, as far as the payer's allowance goes."""
-        cost, sender = self.use_gas(DELIVERY_GAS, self.vault.terms[-1]), self.call.sender
+        cost = self.use_gas(DELIVERY_GAS, self.vault.terms[-1])
+        sender = self.call.sender
         available = self.vault.available(payer, spender, self.today)
         if self.is_aggregator and self.vault.allowance(payer, spender).is_sponsored:
             available = self.available_to_finish(payer)
@@ -217,7 +218,8 @@ class Balances:
 
     def charge_fees(self, execution: ExecutionId, table: PoolTable, wanted: int, earlier: int) -> int:
         """Move fees into a table's pool, and return the amount. `earlier` is their part for ticks before today."""
-        escrow, pool = self.escrow(execution), self.vault.pools.get(table, Pool())
+        escrow = self.escrow(execution)
+        pool = self.vault.pools.get(table, Pool())
         if not pool.total:
             pool = pool._replace(since_day=self.today)
             self.log("PoolOpened", pool=table.key, table=astuple(table))

@@ -71,7 +71,8 @@ def _decode(data: bytes) -> tuple[str, tuple[Any, ...]]:
 
 
 def _perform_payer_call(books: Balances, function: str, arguments: tuple[Any, ...], value_wei: int) -> None:
-    sender, vault = books.call.sender, books.vault
+    sender = books.call.sender
+    vault = books.vault
     match function, arguments:
         case "deposit", ():
             books.credit(sender, value_wei)
@@ -118,7 +119,8 @@ def _set_terms(books: Balances, terms: Terms) -> None:
 
 
 def _read(books: Executions, function: str, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
-    vault, workflows = books.vault, books.call.state.workflows
+    vault = books.vault
+    workflows = books.call.state.workflows
     terms = vault.terms[-1]
     match function, arguments:
         case "MARGIN_GAS", ():
@@ -185,7 +187,8 @@ def _read_escrow(books: Balances, function: str, execution_id: ExecutionId) -> t
         return (0 if escrow is None else escrow.refund_due_at,)
     if escrow is None:
         return (0, 0) if function == "coverOf" else ((ZERO_ADDRESS, ZERO_ADDRESS, 0, 0, 0, 0),)
-    terms, account = books.terms_of(execution_id), books.vault.account(escrow.payer)
+    terms = books.terms_of(execution_id)
+    account = books.vault.account(escrow.payer)
     if function == "coverOf":
         more = min(account.debitable(books.today), max(account.limit_to_finish(books.today) - escrow.gas, 0))
         return escrow.gas + (more if escrow.is_from_balance else 0), terms.max_gas_price_wei

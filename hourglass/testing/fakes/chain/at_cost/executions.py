@@ -22,8 +22,10 @@ from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
 from hourglass.workflow.streams.series import interval_of
 
-LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
-LOWEST_TIP, HIGHEST_TIP = GWEI // 10, 2 * GWEI
+LOCKED_RESULT_GAS = 1_000_000
+LOCKED_START_GAS = 750_000
+LOWEST_TIP = GWEI // 10
+HIGHEST_TIP = 2 * GWEI
 ACTIVITY_STEP_DAYS = 7
 
 
@@ -42,7 +44,8 @@ class Executions(Balances):
 
     def charge_registration(self, value_wei: int) -> None:
         """Collect the fee for registering a workflow."""
-        terms, creator = self.vault.terms[-1], self.call.sender
+        terms = self.vault.terms[-1]
+        creator = self.call.sender
         if value_wei < terms.workflow_fee:
             raise revert_error("FeeNotPaid", terms.workflow_fee, value_wei)
         self.credit(creator, value_wei - terms.workflow_fee)
@@ -54,7 +57,9 @@ class Executions(Balances):
 
     def open(self, execution: ExecutionId, definition: WorkflowDefinition, value_wei: int) -> None:
         """Lock a new execution's fees and gas, from the ether sent or from a balance."""
-        terms, initiator, state = self.vault.terms[-1], self.call.sender, self.call.state
+        terms = self.vault.terms[-1]
+        initiator = self.call.sender
+        state = self.call.state
         payer = self.vault.next_payer or initiator
         self.change(next_payer=None)
         if len(self.vault.terms) == 1:
@@ -73,7 +78,9 @@ class Executions(Balances):
         elif value_wei < terms.quote(definition):
             raise revert_error("FeeNotPaid", terms.quote(definition), value_wei)
         else:
-            payer, gas, running = initiator, value_wei - fees, 0
+            payer = initiator
+            gas = value_wei - fees
+            running = 0
         streams = sum(phase.is_stream for phase in definition.phases)
         is_renewal = initiator in state.renewal_accounts and self.call.origin in state.aggregators
         terms_id = len(self.vault.terms) - 1
@@ -85,15 +92,18 @@ class Executions(Balances):
         self, payer: Address, initiator: Address, definition: WorkflowDefinition, base_fee: int
     ) -> Admission:
         """Return what a start would lock and count. Raises RevertedError as the start would."""
-        terms, account = self.vault.terms[-1], self.vault.account(payer)
+        terms = self.vault.terms[-1]
+        account = self.vault.account(payer)
         units = len(definition.phases) * LOCKED_RESULT_GAS
         price = min(2 * base_fee + LOWEST_TIP, terms.max_gas_price_wei)
         gas = units * price
         if (needed := terms.most_fees(definition) + gas + LOCKED_START_GAS * price) > account.balance:
             raise revert_error("BalanceTooLow", needed, account.balance)
         price = min(price, base_fee + min(base_fee, HIGHEST_TIP) + LOWEST_TIP)
-        needed, day_fees = (units + LOCKED_START_GAS) * price, self._fees_of_a_day(definition)
-        running, estimate = -(-(day_fees + gas) // RUNNING_UNIT) * RUNNING_UNIT, needed + day_fees
+        needed = (units + LOCKED_START_GAS) * price
+        day_fees = self._fees_of_a_day(definition)
+        running = -(-(day_fees + gas) // RUNNING_UNIT) * RUNNING_UNIT
+        estimate = needed + day_fees
         overdraft = overdraft_left(account.budget, account.spent_on(self.today), account.running)
         fits = estimate <= account.budget and running + LOCKED_START_GAS * price <= overdraft
         if not (may_overdraw := fits and self._is_quiet(payer, initiator)):
@@ -107,7 +117,8 @@ class Executions(Balances):
         return Admission(gas, running, estimate, may_overdraw)
 
     def _is_quiet(self, payer: Address, initiator: Address) -> bool:
-        vault, allowance = self.vault, self.vault.allowance(payer, initiator)
+        vault = self.vault
+        allowance = self.vault.allowance(payer, initiator)
         sponsored = sum(each.is_sponsored for (owner, _), each in vault.allowances.items() if owner == payer)
         share = vault.account(payer).budget // max(sponsored, 2)
         return payer != initiator and allowance.is_sponsored and allowance.spent_on(self.today) < share
@@ -126,11 +137,15 @@ class Executions(Balances):
 
     def settle(self, execution: ExecutionId, index: PhaseIndex, certificate: AnyCertificate) -> None:
         """Pay for a phase's result. The state machine has already applied it."""
-        terms, table, sender = self.terms_of(execution), self.table_of(execution, index), self.call.sender
+        terms = self.terms_of(execution)
+        table = self.table_of(execution, index)
+        sender = self.call.sender
         self._log_signers(execution, index, table, certificate)
         state, workflow = self.call.execution_and_workflow(execution, index)
         is_stream = workflow.definition.phases[index].is_stream
-        cost, gas, margin = self.use_gas(STREAM_RESULT_GAS if is_stream else RESULT_GAS, terms), 0, 0
+        cost = self.use_gas(STREAM_RESULT_GAS if is_stream else RESULT_GAS, terms)
+        gas = 0
+        margin = 0
         if self.is_aggregator:
             if self.vault.active_on.get(sender, 0) + ACTIVITY_STEP_DAYS <= self.today:
                 self.put("active_on", sender, self.today)
@@ -180,11 +195,14 @@ class Executions(Balances):
     ) -> tuple[int, int]:
         """Return the price of the ticks that were due, in all and before today."""
         state, workflow = self.call.execution_and_workflow(execution, index)
-        started, escrow, terms = state.phase(index).started, self.escrow(execution), self.terms_of(execution)
+        started = state.phase(index).started
+        escrow = self.escrow(execution)
+        terms = self.terms_of(execution)
         assert started is not None
         times = {**escrow.result_times, index: self.call.now}
         self.change_escrow(execution, streams=escrow.streams - (started.attempt == 1), result_times=times)
-        pool, hour = self.vault.pools.get(table, Pool()), -(-(self.call.now + terms.window_s) // HOUR_S)
+        pool = self.vault.pools.get(table, Pool())
+        hour = -(-(self.call.now + terms.window_s) // HOUR_S)
         self.put("pools", table, pool._replace(held_until_hour=max(hour, pool.held_until_hour)))
         interval_s = interval_of(workflow.definition.phases[index])
         timing = self.call.state.attempt_starts[execution, index].at, started.deadline, interval_s

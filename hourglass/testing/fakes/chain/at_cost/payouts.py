@@ -164,7 +164,8 @@ class Payouts(Balances):
             self.log("AbsencesReported", pool=table.key, reportId=id_of(report), report=astuple(report))
 
     def _finish(self, table: PoolTable, rest: Pool, cost: int) -> None:
-        vault, listed = self.vault, self.call.state.aggregators
+        vault = self.vault
+        listed = self.call.state.aggregators
         amount = rest.aggregators + rest.operators + vault.for_aggregators
         self.log("PoolPaid", pool=table.key, sinceDay=rest.since_day)
         self._pay_share(table.key, vault.terms[-1].protocol_recipient, rest.protocol)

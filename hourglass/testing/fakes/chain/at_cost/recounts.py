@@ -49,7 +49,8 @@ class Recounts(Balances):
         """Change a stream's charge to the number of ticks that the certificates prove."""
         charge = self.charge_of(stream)
         table, certified = self._count_certified(stream, ticks)
-        counted, before = min(certified, charge.due_ticks), self.vault.counts.get(stream, Count(0))
+        counted = min(certified, charge.due_ticks)
+        before = self.vault.counts.get(stream, Count(0))
         has_turn = self.is_aggregator and self.call.sender not in before.reimbursed
         self.put("counts", stream, Count(counted, before.reimbursed | {self.call.sender}))
         cost = self.use_gas(RECOUNT_GAS + RECOUNT_GAS_PER_TICK * len(ticks), self.terms_of(stream.execution))
@@ -87,16 +88,17 @@ class Recounts(Balances):
     def charge_of(self, stream: StreamId) -> Charge:
         """Return the charge of a stream's attempt. Raises RevertedError while it ticks."""
         execution, workflow = self.call.execution_and_workflow(stream.execution, stream.phase)
-        escrow, terms = self.escrow(stream.execution), self.terms_of(stream.execution)
-        phase, started = workflow.definition.phases[stream.phase], execution.phase(stream.phase).started
+        escrow = self.escrow(stream.execution)
+        terms = self.terms_of(stream.execution)
+        phase = workflow.definition.phases[stream.phase]
+        started = execution.phase(stream.phase).started
         not_over = revert_error("StreamNotOver", stream.phase, stream.attempt)
         if not phase.is_stream or started is None or not 0 < stream.attempt <= started.attempt:
             raise not_over
-        interval_s, yesterday = interval_of(phase), self.today * DAY_S - 1
-        started_at, price = (
-            self.call.state.attempt_starts[stream.execution, stream.phase].at,
-            terms.tick_price(interval_s),
-        )
+        interval_s = interval_of(phase)
+        yesterday = self.today * DAY_S - 1
+        started_at = self.call.state.attempt_starts[stream.execution, stream.phase].at
+        price = terms.tick_price(interval_s)
         if stream.attempt < started.attempt:
             due = -(-phase.timeout_s // interval_s)
             earlier = max(due - max(started_at - yesterday, 0) // interval_s, 0)
@@ -127,7 +129,8 @@ class Recounts(Balances):
     def _count_certified(self, stream: StreamId, ticks: Sequence[SignedTick]) -> tuple[PoolTable, int]:
         """Return the table that signed the ticks, and the count that they prove."""
         execution, workflow = self.call.execution_and_workflow(stream.execution, stream.phase)
-        started, table = execution.phase(stream.phase).started, self.table_of(stream.execution, stream.phase)
+        started = execution.phase(stream.phase).started
+        table = self.table_of(stream.execution, stream.phase)
         assert started is not None
         if stream.attempt != started.attempt and ticks:
             timestamp = ReferenceTimestamp(int.from_bytes(ticks[0].certificate[WORD_BYTES : 2 * WORD_BYTES]))
@@ -144,7 +147,8 @@ class Recounts(Balances):
             count = certified_count(self.call, started, workflow.definition.phases[stream.phase], signed)
             last_count = 0 if 2 * count <= last_count else last_count
             total += min(max(count - last_count, 0), signed.tick - last_tick)
-            last_tick, last_count = signed.tick, max(count, last_count)
+            last_tick = signed.tick
+            last_count = max(count, last_count)
         return table, total
 
     def _raise(self, stream: StreamId, table: PoolTable, charge: Charge, counted: int) -> int:
@@ -162,7 +166,8 @@ class Recounts(Balances):
     def _lower(self, stream: StreamId, table: PoolTable, charge: Charge, counted: int, cost: int) -> None:
         execution = stream.execution
         wanted = self.split(execution, (charge.ticks - counted) * charge.tick_price)
-        moved, payout = sum(wanted), self.vault.payouts.get(table)
+        moved = sum(wanted)
+        payout = self.vault.payouts.get(table)
         if payout is not None and not payout.next_operator:
             pool, wanted = _take_from(payout.pool, wanted)
             self.put("payouts", table, payout._replace(pool=pool))

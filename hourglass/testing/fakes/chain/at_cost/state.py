@@ -10,14 +10,19 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, 
 
 CONTRACT = "AtCostVault"
 AT_COST_VAULT = Address(b"\xf7" * ADDRESS_BYTES)
-BPS, GWEI = 10_000, 10**9
+BPS = 10_000
+GWEI = 10**9
 RUNNING_UNIT = 10**13
 
 START_GAS, RESULT_GAS, STREAM_RESULT_GAS, DELIVERY_GAS = 360_000, 330_000, 400_000, 220_000
 """The gas of a keeper's four transactions on the real contracts, with five operators and before the Amsterdam fork."""
-RECOUNT_GAS, RECOUNT_GAS_PER_TICK = 170_000, 170_000
-TIMEOUT_GAS, REFUND_GAS, FORFEIT_GAS = 130_000, 80_000, 70_000
-PAYOUT_GAS, PAYOUT_GAS_PER_OPERATOR = 140_000, 33_000
+RECOUNT_GAS = 170_000
+RECOUNT_GAS_PER_TICK = 170_000
+TIMEOUT_GAS = 130_000
+REFUND_GAS = 80_000
+FORFEIT_GAS = 70_000
+PAYOUT_GAS = 140_000
+PAYOUT_GAS_PER_OPERATOR = 33_000
 UNMEASURED_GAS = 6_000
 """The part of each call that the vault does not reimburse."""
 
@@ -187,7 +192,8 @@ class VaultState:
 
     def available(self, payer: Address, spender: Address, day: int) -> int:
         """Return what a contract can take from the payer's balance now."""
-        account, allowance = self.account(payer), self.allowance(payer, spender)
+        account = self.account(payer)
+        allowance = self.allowance(payer, spender)
         limits = [account.balance]
         if allowance.is_sponsored or account.budget:
             limits += account.budget_left(day), account.debitable(day)
