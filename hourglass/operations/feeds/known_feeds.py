@@ -3,7 +3,7 @@
 These are the definition's consumers, those of an earlier version, and the contracts in `addresses.json`.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import combinations
@@ -34,6 +34,7 @@ from hourglass.workflow.streams.latest import StreamFormat
 from hourglass.workflow.streams.series import stream_format_of
 
 Location = tuple[int, Address]
+"""A contract's chain ID and address."""
 
 
 @dataclass(slots=True)
@@ -68,9 +69,10 @@ async def check_known_feeds(
     """
     source_id = payer.chain.chain_id
     chain_ids = [source_id, *(other.chain_id for other in payer.network.chains)]
-    slots = consumer_slots(definition, source_id)
-    connected = {(at, consumer.account) for (_, at), consumer in slots.items()}
-    listed = {(at, account) for at in chain_ids if folder for account in read_addresses(folder, at).values()}
+    connected = {
+        (at, consumer.account) for (_, at), consumer in consumer_slots(definition, source_id).items()
+    }
+    listed = _read_listed(folder, chain_ids)
     # A stream's feed without a policy still follows the workflow after it has been disconnected.
     reaches_former = any(
         _is_plain_stream(phase) and decimals_of(phase) is not None for phase in definition.phases
@@ -78,39 +80,92 @@ async def check_known_feeds(
     if not (connected or listed or planned or reaches_former):
         return []
     earlier, former = await _find_former(payer, definition, earlier)
-    feeds = list(planned)
+    # An abandoned chain matters only to a new feed, whose decimals must match those of its predecessors.
+    needs_abandoned_chains = bool(planned or reaches_former or connected - former)
+    survey = _FeedSurvey(
+        payer, folder, definition, earlier, connected, listed, former, declared or {}, list(planned)
+    )
     warnings = []
-    kept = connected | listed
     for chain_id in chain_ids:
-        # An abandoned chain matters only to a new feed, whose decimals must match those of its predecessors.
-        is_needed = planned or reaches_former or connected - former or any(at == chain_id for at, _ in kept)
-        if not is_needed or not (addresses := sorted(feed for at, feed in kept | former if at == chain_id)):
-            continue
-        literals = read_literal_decimals(folder, chain_id, is_source=chain_id == source_id) if folder else {}
         try:
-            async with open_site(payer, chain_id) as site:
-                chain = site.target.chain
-                contract = load_contract("GuardedStreamFeed")
-                used = {account for at, account in kept if at == chain_id}
-                used |= {await chain.view_or_none(contract, account, "policy") for account in used}
-                for address in addresses:
-                    literal = (declared or {}).get((chain_id, address), literals.get(address))
-                    if feed := await _read_feed(chain, address, payer.address, definition):
-                        place = chain_id, address
-                        feed.is_connected = place in connected
-                        feed.is_listed = place in listed
-                        feed.is_exposed = feed.policy in used
-                        await _check_name(
-                            payer, chain, feed, definition, earlier if place in former else definition
-                        )
-                        _check_literal(feed.label, feed.decimals, definition.phases[feed.index], literal)
-                        feeds.append(feed)
-                    else:
-                        await _check_unguarded(chain, address, payer.address, definition, slots, literal)
+            await survey.check_chain(chain_id, even_if_abandoned=needs_abandoned_chains)
         except ChainError as error:
             if chain_id == source_id:
                 raise
             warnings.append(f"The decimals of the feeds on chain {chain_id} were not checked. {error.detail}")
+    return warnings + _check_phases(definition, earlier, survey.feeds)
+
+
+@dataclass(frozen=True, slots=True)
+class _FeedSurvey:
+    """Reads the known contracts chain by chain, checks each feed by itself, and collects the guarded feeds."""
+
+    payer: Payer
+    folder: Path | None
+    definition: WorkflowDefinition
+    earlier: WorkflowDefinition
+    connected: set[Location]
+    """The consumers of `definition`."""
+    listed: set[Location]
+    """The contracts in `addresses.json`."""
+    former: set[Location]
+    """The consumers of `earlier`."""
+    declared: Mapping[Location, LiteralDecimals]
+    feeds: list[KnownFeed]
+    """The planned feeds, and the guarded feeds that have been read. A later failed read leaves them here."""
+
+    async def check_chain(self, chain_id: int, *, even_if_abandoned: bool) -> None:
+        """Check the feeds on one chain. Raises ConfigError or ChainError."""
+        kept = {account for at, account in self.connected | self.listed if at == chain_id}
+        if not kept and not even_if_abandoned:
+            return
+        addresses = sorted(kept | {account for at, account in self.former if at == chain_id})
+        if not addresses:
+            return
+        is_source = chain_id == self.payer.chain.chain_id
+        literals = read_literal_decimals(self.folder, chain_id, is_source=is_source) if self.folder else {}
+        async with open_site(self.payer, chain_id) as site:
+            chain = site.target.chain
+            contract = load_contract("GuardedStreamFeed")
+            used = kept | {await chain.view_or_none(contract, account, "policy") for account in kept}
+            for address in addresses:
+                literal = self.declared.get((chain_id, address), literals.get(address))
+                await self._check_contract(chain, (chain_id, address), used, literal)
+
+    async def _check_contract(
+        self, chain: EvmChain, location: Location, used: Collection[Address], literal: LiteralDecimals | None
+    ) -> None:
+        """Check a contract if it is a feed of the workflow. `used` has the kept contracts and their policies."""
+        payer = self.payer
+        definition = self.definition
+        _, address = location
+        feed = await _read_feed(chain, address, payer.address, definition)
+        if feed is None:
+            slots = consumer_slots(definition, payer.chain.chain_id)
+            await _check_unguarded(chain, address, payer.address, definition, slots, literal)
+            return
+        feed.is_connected = location in self.connected
+        feed.is_listed = location in self.listed
+        feed.is_exposed = feed.policy in used
+        await _check_name(
+            payer, chain, feed, definition, self.earlier if location in self.former else definition
+        )
+        _check_literal(feed.label, feed.decimals, definition.phases[feed.index], literal)
+        self.feeds.append(feed)
+
+
+def _read_listed(folder: Path | None, chain_ids: Sequence[int]) -> set[Location]:
+    """Return the contracts that the project's `addresses.json` lists on these chains."""
+    if folder is None:
+        return set()
+    return {(at, account) for at in chain_ids for account in read_addresses(folder, at).values()}
+
+
+def _check_phases(
+    definition: WorkflowDefinition, earlier: WorkflowDefinition, feeds: Sequence[KnownFeed]
+) -> list[str]:
+    """Compare each phase's decimals with those of its feeds, and return the warnings. Raises ConfigError."""
+    warnings = list[str]()
     for index, phase in enumerate(definition.phases):
         before = earlier.phases[index] if index < len(earlier.phases) else phase
         own = [feed for feed in feeds if feed.index == index]

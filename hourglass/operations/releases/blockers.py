@@ -12,7 +12,7 @@ from hourglass.operations.declared.plan import Blocker
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.allowed_calls import CALLS_KEY
 from hourglass.operations.project.call_names import CallNames
-from hourglass.operations.project.contracts import convert_allowed_calls
+from hourglass.operations.project.constructor_arguments import convert_allowed_calls
 from hourglass.operations.project.settings import is_forwarder, load_project
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.project.contract_addresses import read_addresses

@@ -5,8 +5,7 @@ applies its declarations.
 import re
 from collections.abc import Sequence
 from contextlib import nullcontext
-from dataclasses import replace
-from functools import partial
+from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from pathlib import Path
 
@@ -118,13 +117,7 @@ async def publish_project(
     """
     payer = replace(payer, project=folder)
     check_mirrors(mirrors)
-    funding = load_project(folder).funding
-    if has_own_deposit(funding.schedules) and deposit is not None:
-        raise invalid_config_error(
-            "hourglass.yaml has `funding.schedules`, which replaces --deposit: remove one of them."
-        )
-    limits = None if deposit is None else parse_limits(payer.network, deposit, None, None)
-    renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
+    deposits = _parse_deposits(payer, folder, deposit, renewal_deposit)
     releases = await require_releases(payer.chain, payer.network.chain)
     with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
         bundle, workflows = built or prepare_release(folder)
@@ -132,12 +125,7 @@ async def publish_project(
         doubts = list[str]()
         check_project(resolved, {}, (), doubts.append)
     announced = await releases.announcements(payer.address)
-    known = next((entry for entry in announced if entry.digest == bundle.digest), None)
-    if known is None and len(announced) >= MAX_ANNOUNCEMENTS:
-        raise invalid_config_error(
-            f"{payer.address} has {MAX_ANNOUNCEMENTS} announced releases, which is the limit: remove one with "
-            "`hourglass release withdraw`."
-        )
+    known = _find_announcement(payer, announced, bundle.digest)
     if built is None:
         # Operators report whether an announced release loads.
         await check_bundle(folder, bundle, payer.progress, payer.chain.chain_id, loads=known is None)
@@ -147,21 +135,8 @@ async def publish_project(
         f"Release {short_digest(bundle.digest)} of {switch.project}: {len(bundle.files)} files, "
         f"{len(bundle.data):,} bytes. Published files are public."
     )
-    reviews = [await _review(payer, workflow, bundle.digest, options) for workflow in workflows]
-    definitions = [definition for definition, _ in reviews]
-    shortfall = next((text for _, text in reviews if text), "")
-    streams = {
-        workflow.name
-        for workflow, definition in zip(workflows, definitions, strict=True)
-        if workflow.schedules and definition.has_only_streams
-    }
-    if renewal_wei:
-        require_renewals(payer.chain, payer.network)
-        if limits is None or not streams:
-            raise invalid_config_error(
-                "--renewal-deposit needs --deposit, and a workflow that declares a schedule and has only streams: "
-                "remove the option, or use `hourglass schedule renewals --deposit ETHER`."
-            )
+    definitions, shortfall = await _review_workflows(payer, workflows, bundle.digest, options)
+    _check_renewal_deposit(payer, deposits, workflows, definitions)
     declarations = Declarations(
         payer,
         folder,
@@ -171,35 +146,107 @@ async def publish_project(
         None if dry_run or shortfall else confirm,
         options.force,
     )
-    if limits is not None and funding.deposit is not None:
-        declarations.own_deposits = {"schedules": limits[1]} | (
-            {"renewals": renewal_wei} if renewal_wei else {}
-        )
-    elif limits is not None:
-        declarations.requested = RequestedDeposits(limits[0], limits[1], renewal_wei)
-    find_removed = partial(_find_removed, workflows, switch.project, project)
-    history = await _read_history(payer, releases)
-    declarations.removed = find_removed(history)
-    if label is None and known is None:
-        _note_other_projects(payer, history)
+    _add_deposits(declarations, deposits)
+    publication = _Publication(
+        payer=payer,
+        options=options,
+        releases=releases,
+        bundle=bundle,
+        mirrors=tuple(mirrors),
+        known=known,
+        given_label=project,
+        declarations=declarations,
+        doubts=doubts,
+        switch=switch,
+    )
+    await publication.plan(is_new_project=label is None and known is None)
+    if dry_run:
+        if shortfall:
+            payer.progress.warn(shortfall)
+        return replace(switch, is_dry_run=True)
+    if shortfall:
+        raise _unpaid_fees_error(shortfall, switch.declared)
+    await publication.apply()
+    return switch
 
-    listings: list[Listing] = []
 
-    async def add_switch(connected: Sequence[WorkflowDefinition], plan: Plan) -> None:
+@dataclass(slots=True)
+class _Publication:
+    """One run of `publish_project`, after its bundle and workflows have been checked."""
+
+    payer: Payer
+    options: SwitchOptions
+    releases: EvmReleases
+    bundle: Bundle
+    mirrors: tuple[str, ...]
+    known: Announcement | None
+    """The bundle's announcement, if an earlier run has made it."""
+    given_label: str | None
+    """The value of `--project`."""
+    declarations: Declarations
+    doubts: Sequence[str]
+    """The warnings about the project file, which are shown next to the question."""
+    switch: Switch
+    """The outcome, which `plan` and `apply` fill in."""
+    _definitions: list[WorkflowDefinition] = field(default_factory=list)
+    """The definitions to register, with the declared feeds as their consumers."""
+    _listings: list[Listing] = field(default_factory=list)
+
+    async def plan(self, *, is_new_project: bool) -> None:
+        """Show the plan and get consent to it. Nothing is sent or uploaded."""
+        history = await _read_history(self.payer, self.releases)
+        self.declarations.removed = self._find_removed(history)
+        if is_new_project:
+            _note_other_projects(self.payer, history)
+        self.switch.declared, self._definitions = await self.declarations.review(self._add_switch_steps)
+
+    async def apply(self) -> None:
+        """Upload and announce the bundle, switch to it, and record what still keeps the services from acting."""
+        payer = self.payer
+        switch = self.switch
+        _waive_local_sandbox(payer, self.bundle.digest)
+        async with open_bus(payer, self.options) as bus:
+            has_mirrors = bool(self.mirrors or (self.known and self.known.mirrors))
+            await _upload(payer, bus, self.bundle, has_mirrors=has_mirrors)
+            await _announce(payer, self.releases, switch.project, self.bundle, self.mirrors, self.known)
+            await switch_to(
+                payer,
+                bus,
+                switch,
+                self._definitions,
+                self.options,
+                self.declarations.require_funds,
+                self._apply_declarations,
+            )
+        if switch.schedules:
+            await _refresh_schedules(payer, switch)
+        if switch.registrations:
+            switch.blockers += await self._admit_starters()
+            switch.blockers += await _find_blockers(
+                payer, self.declarations.folder, switch, self._definitions
+            )
+            await batch_cancelling_steps(payer, switch.declared)
+        await batch_cancellations(payer, switch.handovers)
+
+    async def _add_switch_steps(self, connected: Sequence[WorkflowDefinition], plan: Plan) -> None:
+        """Add the announcement, the switch and the listing of starters to the plan of the declarations."""
+        payer = self.payer
         for definition in connected:
-            await check_schedules(payer, definition, plan, force=options.force)
-        await plan_switch(payer, connected, options, plan)
-        plan.steps[:0] = _plan_announcement(payer, switch, tuple(mirrors), known)
+            await check_schedules(payer, definition, plan, force=self.options.force)
+        await plan_switch(payer, connected, self.options, plan)
+        plan.steps[:0] = _plan_announcement(payer, self.switch, self.mirrors, self.known)
         async with open_listings(payer, connected, plan.starters) as (opened, _):
-            listings.extend(opened)
-        plan.steps += [listing.to_step() for listing in listings]
-        plan.warn(*doubts)  # shown next to the question
+            self._listings.extend(opened)
+        plan.steps += [listing.to_step() for listing in self._listings]
+        plan.warn(*self.doubts)
 
-    async def apply_declarations() -> None:
+    async def _apply_declarations(self) -> None:
+        switch = self.switch
+        declarations = self.declarations
         if declarations.removed:  # Another project may have taken a workflow over during the wait.
-            declarations.removed = find_removed(await _read_history(payer, releases))
-        if listings:  # A listed successor lets this run end the schedule that it replaces.
-            await admit_starters(payer, definitions, switch.declared.starters, listings)
+            declarations.removed = self._find_removed(await _read_history(self.payer, self.releases))
+        if self._listings:  # A listed successor lets this run end the schedule that it replaces.
+            await self._admit_starters()
         reviewed = switch.declared.steps
         switch.declared = await declarations.apply()
         # The second plan lacks the steps of the switch.
@@ -208,32 +255,99 @@ async def publish_project(
         switch.declared.steps = [*before, *switch.declared.steps, *after]
         switch.schedules += switch.declared.schedules
 
-    switch.declared, definitions = await declarations.review(add_switch)
-    if dry_run:
-        if shortfall:
-            payer.progress.warn(shortfall)
-        return replace(switch, is_dry_run=True)
-    if shortfall:
-        raise _unpaid_fees_error(shortfall, switch.declared)
+    async def _admit_starters(self) -> list[Blocker]:
+        return await admit_starters(
+            self.payer, self._definitions, self.switch.declared.starters, self._listings
+        )
+
+    def _find_removed(self, history: ReleaseHistory) -> list[str]:
+        """Return the workflows of the project's earlier releases that this release lacks."""
+        names = [workflow.name for workflow in self.declarations.workflows]
+        label = self.given_label or self.switch.project
+        return find_removed_workflows(history, names, label, is_label_given=self.given_label is not None)
+
+
+@dataclass(frozen=True, slots=True)
+class _DepositOptions:
+    """The values of `--deposit` and `--renewal-deposit`."""
+
+    requested: RequestedDeposits | None
+    """Both amounts with a new schedule's limits, or None without `--deposit`."""
+    renewal_wei: int
+    has_declared_deposit: bool
+    """True if the project file has `funding.deposit`."""
+
+
+def _parse_deposits(
+    payer: Payer, folder: Path, deposit: str | None, renewal_deposit: str | None
+) -> _DepositOptions:
+    """Parse the amounts. Raises ConfigError if one is invalid, or conflicts with the project file."""
+    funding = load_project(folder).funding
+    if has_own_deposit(funding.schedules) and deposit is not None:
+        raise invalid_config_error(
+            "hourglass.yaml has `funding.schedules`, which replaces --deposit: remove one of them."
+        )
+    parsed = None if deposit is None else parse_limits(payer.network, deposit, None, None)
+    renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
+    requested = None
+    if parsed is not None:
+        limits, deposit_wei, _ = parsed
+        requested = RequestedDeposits(limits, deposit_wei, renewal_wei)
+    return _DepositOptions(requested, renewal_wei, has_declared_deposit=funding.deposit is not None)
+
+
+def _check_renewal_deposit(
+    payer: Payer,
+    deposits: _DepositOptions,
+    workflows: Sequence[Workflow],
+    definitions: Sequence[WorkflowDefinition],
+) -> None:
+    """Raise ConfigError if a renewal deposit is given, and no stream's new schedule could pay it in."""
+    if not deposits.renewal_wei:
+        return
+    require_renewals(payer.chain, payer.network)
+    has_scheduled_stream = any(
+        workflow.schedules and definition.has_only_streams
+        for workflow, definition in zip(workflows, definitions, strict=True)
+    )
+    if deposits.requested is None or not has_scheduled_stream:
+        raise invalid_config_error(
+            "--renewal-deposit needs --deposit, and a workflow that declares a schedule and has only streams: "
+            "remove the option, or use `hourglass schedule renewals --deposit ETHER`."
+        )
+
+
+def _add_deposits(declarations: Declarations, deposits: _DepositOptions) -> None:
+    """Give the options' amounts to the declarations. With `funding.deposit`, they are their parts' own deposits."""
+    if deposits.requested is None:
+        return
+    if not deposits.has_declared_deposit:
+        declarations.requested = deposits.requested
+        return
+    own_deposits = {"schedules": deposits.requested.deposit_wei}
+    if deposits.renewal_wei:
+        own_deposits["renewals"] = deposits.renewal_wei
+    declarations.own_deposits = own_deposits
+
+
+def _find_announcement(payer: Payer, announced: Sequence[Announcement], digest: bytes) -> Announcement | None:
+    """Return the digest's announcement, or None if it needs one. Raises ConfigError if there is no room for that."""
+    known = next((entry for entry in announced if entry.digest == digest), None)
+    if known is None and len(announced) >= MAX_ANNOUNCEMENTS:
+        raise invalid_config_error(
+            f"{payer.address} has {MAX_ANNOUNCEMENTS} announced releases, which is the limit: remove one with "
+            "`hourglass release withdraw`."
+        )
+    return known
+
+
+def _waive_local_sandbox(payer: Payer, digest: bytes) -> None:
+    """Let the operators of a local network without a sandbox run this release."""
     if (waiver := find_waiver(payer.chain.chain_id)) is not None:
-        waiver.add(bundle.digest)
+        waiver.add(digest)
         payer.progress.warn(
             "Local operators that have no sandbox run this release unconfined, with your permissions."
         )
-    async with open_bus(payer, options) as bus:
-        await _upload(payer, bus, bundle, has_mirrors=bool(mirrors or (known and known.mirrors)))
-        await _announce(payer, releases, switch.project, bundle, tuple(mirrors), known)
-        await switch_to(
-            payer, bus, switch, definitions, options, declarations.require_funds, apply_declarations
-        )
-    if switch.schedules:
-        await _refresh_schedules(payer, switch)
-    if switch.registrations:
-        switch.blockers += await admit_starters(payer, definitions, switch.declared.starters, listings)
-        switch.blockers += await _find_blockers(payer, folder, switch, definitions)
-        await batch_cancelling_steps(payer, switch.declared)
-    await batch_cancellations(payer, switch.handovers)
-    return switch
 
 
 async def _find_blockers(
@@ -265,13 +379,6 @@ async def _read_history(payer: Payer, releases: EvmReleases) -> ReleaseHistory:
     return await payer.progress.during(
         "Reading the releases", read_history(releases, payer.address, payer.progress)
     )
-
-
-def _find_removed(
-    workflows: Sequence[Workflow], label: str, given: str | None, history: ReleaseHistory
-) -> list[str]:
-    names = [workflow.name for workflow in workflows]
-    return find_removed_workflows(history, names, given or label, is_label_given=given is not None)
 
 
 def _note_other_projects(payer: Payer, history: ReleaseHistory) -> None:
@@ -336,6 +443,16 @@ def check_mirrors(mirrors: Sequence[str]) -> None:
                 f"Mirror {number} must be an https URL of at most {MAX_MIRROR_BYTES} ASCII characters, without "
                 "spaces or a user name. It becomes public on the chain."
             )
+
+
+async def _review_workflows(
+    payer: Payer, workflows: Sequence[Workflow], digest: bytes, options: SwitchOptions
+) -> tuple[list[WorkflowDefinition], str | None]:
+    """Check each workflow. Return the definitions, and the first shortfall for their fees, if any."""
+    reviews = [await _review(payer, workflow, digest, options) for workflow in workflows]
+    definitions = [definition for definition, _ in reviews]
+    shortfall = next((text for _, text in reviews if text), None)
+    return definitions, shortfall
 
 
 async def _review(

@@ -1,10 +1,11 @@
 """Registers an earlier release again. Its definitions and consumers come from the chain, so none of its code runs."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
 
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
@@ -20,7 +21,7 @@ from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.blockers import find_unfunded
 from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.releases.handover import batch_cancellations
-from hourglass.operations.releases.history import read_history, require_releases, short_digest
+from hourglass.operations.releases.history import ReleaseHistory, read_history, require_releases, short_digest
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.starter_admission import open_listings
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
@@ -44,17 +45,51 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     history = await payer.progress.during(
         "Reading the releases", read_history(releases, payer.address, payer.progress)
     )
-    if digest is None and project is None and len({entry.project for entry in history.announcements}) > 1:
-        with suppress(HourglassError):  # A rollback must not depend on the files, which may be broken.
-            if (folder := payer.project or find_project()) is not None:
-                project = history.project_of([workflow.name for workflow in load_workflows(folder)])
-    target = history.rollback_target(project) if digest is None else history.find(digest)
-    versions = {version.definition.name: version for version in history.versions_of(target.digest)}
+    target = _choose_target(payer, history, digest, project)
+    registered = history.versions_of(target.digest)
+    versions = {version.definition.name: version for version in registered}
     if not versions:
         raise unknown_name_error(
             f"Release {short_digest(target.digest)} has not been registered since its announcement, so the chain "
             "does not have its workflows: run `hourglass release publish` from its source."
         )
+    _report_target(payer, history, target, versions)
+    _warn_about_other_workflows(payer, history, target, versions)
+    definitions = [
+        await _with_settings(payer, [entry for entry in registered if entry.definition.name == name])
+        for name in versions
+    ]
+    for definition in definitions:
+        await warn_about_consumer_changes(payer, definition, search_destinations=True)
+        await check_schedules(payer, definition, None, force=options.force)
+        await _warn_about_trigger_sources(payer, versions[definition.name], options)
+        await announce_restarts(payer, definition)
+    switch = Switch(target.project, target.digest)
+    async with open_bus(payer, options) as bus:
+        await switch_to(payer, bus, switch, definitions, options)
+    if switch.registrations and payer.network.chain.schedules is not None:
+        switch.blockers = await _find_blockers(payer, definitions)
+    await batch_cancellations(payer, switch.handovers)
+    return switch
+
+
+def _choose_target(
+    payer: Payer, history: ReleaseHistory, digest: str | None, project: str | None
+) -> Announcement:
+    """Return the release to return to. Among several projects, the default is the one in the current folder."""
+    if digest is not None:
+        return history.find(digest)
+    if project is None and len({entry.project for entry in history.announcements}) > 1:
+        with suppress(HourglassError):  # A rollback must not depend on the files, which may be broken.
+            if (folder := payer.project or find_project()) is not None:
+                project = history.project_of([workflow.name for workflow in load_workflows(folder)])
+    return history.rollback_target(project)
+
+
+def _report_target(
+    payer: Payer, history: ReleaseHistory, target: Announcement, versions: Mapping[str, RegisteredWorkflow]
+) -> None:
+    """Say which versions the rollback restores, or that they are current already."""
     if all(map(history.is_latest, versions.values())):
         payer.progress.note(
             f"Release {short_digest(target.digest)} is already current. To go further back, name a digest."
@@ -70,38 +105,31 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         payer.progress.note(
             f"Returning to release {short_digest(target.digest)} of {target.project}: {listing}."
         )
+
+
+def _warn_about_other_workflows(
+    payer: Payer, history: ReleaseHistory, target: Announcement, restored: Collection[str]
+) -> None:
+    """Warn about each workflow of the project that the target release lacks."""
     same_project = {entry.digest for entry in history.announcements if entry.project == target.project}
     for version in filter(history.is_latest, history.versions):
-        if version.definition.name not in versions and release_of(version.definition) in same_project:
+        if version.definition.name not in restored and release_of(version.definition) in same_project:
             payer.progress.warn(
                 f"{version.definition.name} is not part of that release, and keeps its current code."
             )
-    registered = history.versions_of(target.digest)
-    definitions = [
-        await _with_settings(payer, [entry for entry in registered if entry.definition.name == name])
-        for name in versions
-    ]
-    for definition in definitions:
-        await warn_about_consumer_changes(payer, definition, search_destinations=True)
-        await check_schedules(payer, definition, None, force=options.force)
-        await _warn_about_trigger_sources(payer, versions[definition.name], options)
-        await announce_restarts(payer, definition)
-    switch = Switch(target.project, target.digest)
-    async with open_bus(payer, options) as bus:
-        await switch_to(payer, bus, switch, definitions, options)
-    if switch.registrations and payer.network.chain.schedules is not None:
-        owned = await list_own_schedules(await open_schedule_account(payer), payer.address)
-        active = [overview for overview in owned if overview.is_active and overview.workflow in versions]
-        starters = {
-            name: Starters({own.schedule for own in active if own.workflow == name}) for name in versions
-        }
-        # Without the source, an unlisted schedule may repeat a listed one, so no command is advised.
-        remedy = "Unless its owner removed them on purpose, publish the source that declares them."
-        async with open_listings(payer, definitions, starters, is_registered=True) as (listings, blockers):
-            switch.blockers = [*blockers, *(Blocker(f"{unlisted.problem} {remedy}") for unlisted in listings)]
-        switch.blockers += [blocker async for blocker in find_unfunded(payer, active)]
-    await batch_cancellations(payer, switch.handovers)
-    return switch
+
+
+async def _find_blockers(payer: Payer, definitions: Sequence[WorkflowDefinition]) -> list[Blocker]:
+    """Return the problems of the restored workflows' schedules: a policy does not list them, or they lack funds."""
+    names = [definition.name for definition in definitions]
+    owned = await list_own_schedules(await open_schedule_account(payer), payer.address)
+    active = [overview for overview in owned if overview.is_active and overview.workflow in names]
+    starters = {name: Starters({own.schedule for own in active if own.workflow == name}) for name in names}
+    # Without the source, an unlisted schedule may repeat a listed one, so no command is advised.
+    remedy = "Unless its owner removed them on purpose, publish the source that declares them."
+    async with open_listings(payer, definitions, starters, is_registered=True) as (listings, rejections):
+        blockers = [*rejections, *(Blocker(f"{unlisted.problem} {remedy}") for unlisted in listings)]
+    return blockers + [blocker async for blocker in find_unfunded(payer, active)]
 
 
 async def _warn_about_trigger_sources(

@@ -198,42 +198,11 @@ async def switch_to(
     runs before the executions move, so that they move to the schedules that it creates. Records the outcome in
     `switch`. Raises ChainError, BusError, or ConfigError(FEE_NOT_MET | VERSION_NOT_TRUSTED).
     """
-    chain = payer.chain
-    before = [await chain.latest_workflow(payer.address, definition.name) for definition in definitions]
-    is_current = all(
-        latest is not None and is_already_registered(latest, definition, latest.authorized_triggers)
-        for latest, definition in zip(before, definitions, strict=True)
-    )
-    if not is_current:
-        # A proposal starts the retirement of the current definitions, so their successors must be affordable.
-        await check_registration_fee(payer, options.max_fee)
-    needs_quorum = not is_current and not options.force
-    timeout_s = options.timeout_s if options.wait else 0.0
-    async with open_admission(
-        payer, () if options.skips_policies else definitions, options.force
-    ) as admission:
-        # Propose first, so that the policies' delays run while operators review the release.
-        await admission.propose()
-        if bus is not None:
-            waiting = _wait_for_quorum(
-                payer, bus, switch.digest, definitions, timeout_s if needs_quorum else 0.0
-            )
-            try:
-                switch.readiness = await payer.progress.during("Waiting for operators", waiting)
-            except ChainError as error:
-                if needs_quorum:
-                    raise
-                payer.progress.warn(f"The operators' readiness is unknown. {error}")
-        lacks_quorum = needs_quorum and not (switch.readiness and switch.readiness.has_quorum)
-        switch.proposals = await admission.wait(0.0 if lacks_quorum else timeout_s)
-        if lacks_quorum and admission.proposals and not switch.proposals and any(before):
-            payer.progress.warn(
-                "A trust policy will retire the running version. `hourglass status` shows when."
-            )
-    if lacks_quorum or switch.proposals:
+    if not await _wait_until_registrable(payer, bus, switch, definitions, options):
         return
     if last_check is not None:
         await last_check()
+    chain = payer.chain
     for definition in definitions:
         # Read again, because the trigger sources may have changed during a long wait.
         sources = options.sources_after(await chain.latest_workflow(payer.address, definition.name))
@@ -244,6 +213,68 @@ async def switch_to(
         await after_registration()
     registered = [await chain.workflow(entry.workflow_id) for entry in switch.registrations.values()]
     await _move_executions(payer, switch, [version for version in registered if version is not None], options)
+
+
+async def _wait_until_registrable(
+    payer: Payer,
+    bus: StreamReader | None,
+    switch: Switch,
+    definitions: Sequence[WorkflowDefinition],
+    options: SwitchOptions,
+) -> bool:
+    """Propose the definitions to their policies, and wait for operators and policies. Return True if both are ready."""
+    before = [await payer.chain.latest_workflow(payer.address, definition.name) for definition in definitions]
+    is_current = _are_registered(before, definitions)
+    if not is_current:
+        # A proposal starts the retirement of the current definitions, so their successors must be affordable.
+        await check_registration_fee(payer, options.max_fee)
+    needs_quorum = not is_current and not options.force
+    timeout_s = options.timeout_s if options.wait else 0.0
+    proposed = () if options.skips_policies else definitions
+    async with open_admission(payer, proposed, options.force) as admission:
+        # Propose first, so that the policies' delays run while operators review the release.
+        await admission.propose()
+        if bus is not None:
+            await _record_readiness(payer, bus, switch, definitions, timeout_s, needs_quorum=needs_quorum)
+        has_quorum = switch.readiness is not None and switch.readiness.has_quorum
+        if has_quorum or not needs_quorum:
+            switch.proposals = await admission.wait(timeout_s)
+            return not switch.proposals
+        switch.proposals = await admission.wait(0.0)
+        if admission.proposals and not switch.proposals and any(before):
+            payer.progress.warn(
+                "A trust policy will retire the running version. `hourglass status` shows when."
+            )
+        return False
+
+
+def _are_registered(
+    versions: Sequence[RegisteredWorkflow | None], definitions: Sequence[WorkflowDefinition]
+) -> bool:
+    """Return True if each workflow's latest version has the corresponding definition."""
+    return all(
+        latest is not None and is_already_registered(latest, definition, latest.authorized_triggers)
+        for latest, definition in zip(versions, definitions, strict=True)
+    )
+
+
+async def _record_readiness(
+    payer: Payer,
+    bus: StreamReader,
+    switch: Switch,
+    definitions: Sequence[WorkflowDefinition],
+    timeout_s: float,
+    *,
+    needs_quorum: bool,
+) -> None:
+    """Set `switch.readiness`. Unless a quorum is needed, read it only once, and only warn if the read fails."""
+    waiting = _wait_for_quorum(payer, bus, switch.digest, definitions, timeout_s if needs_quorum else 0.0)
+    try:
+        switch.readiness = await payer.progress.during("Waiting for operators", waiting)
+    except ChainError as error:
+        if needs_quorum:
+            raise
+        payer.progress.warn(f"The operators' readiness is unknown. {error}")
 
 
 async def _move_executions(

@@ -20,12 +20,13 @@ from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowCancelled, WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.execution.watching import is_watcher, starts_by_watching
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, WorkflowId
 from hourglass.workflow.starting_event import decode_event_payload, upstream_trust_of
 
 MAX_SHOWN = 10
 """The number of executions that a message names. Anyone can start executions, so their number has no bound."""
 Start = tuple[LoggedEvent, WorkflowExecutionStarted]
+"""The log of an execution's start, and its decoded event."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,54 +98,72 @@ async def plan_restarts(
         for version in await recent_versions(chain, latest)
         if is_watcher(version.definition)
     }
-    current = None if upcoming else latest.workflow_id
     if not versions:
         return []
+    current = None if upcoming else latest.workflow_id
     starts = [start async for start in recent_starts(chain, versions.values(), payer.progress)]
+    successors, outdated = await _split_starts(payer, starts, current, ending)
+    executions = [view for _, start in outdated if (view := await chain.execution(start.execution_id))]
+    pending = [view for view in executions if view.status is ExecutionStatus.RUNNING]
+    # A Safe's batch is atomic, so it cannot have been interrupted.
+    if upcoming is None and not is_for_safe():
+        pending += await _find_interrupted(payer, latest, list(versions.values()), executions, successors)
+    target = upcoming or latest.definition
+    plans = []
+    for view in pending:
+        plan = await _plan(payer, view, versions[view.workflow_id], target, ending, replaced_by or {})
+        if plan.action != "keep" or plan.version.workflow_id != current:
+            plans.append(plan)
+    plans = _restart_once_per_schedule(plans, await _find_served_schedules(payer, plans, successors))
+    return [plan for plan in plans if not plan.is_cancelled or _should_resume(plan)]
+
+
+async def _split_starts(
+    payer: Payer, starts: list[Start], current: WorkflowId | None, ending: Collection[Address]
+) -> tuple[list[Start], list[Start]]:
+    """Return the starts that stay on the `current` version, and the starts whose executions may have to move."""
     # A schedule can start the latest version just before it is replaced.
     initiators = {start.initiator for _, start in starts if start.workflow_id == current}
     closed = {
         starter for starter in initiators if starter in ending or await _is_closed_schedule(payer, starter)
     }
-    successors = [
-        (logged, start)
-        for logged, start in starts
-        if start.workflow_id == current and start.initiator not in closed
-    ]
-    old = [
-        view
-        for _, start in starts
-        if (start.workflow_id != current or start.initiator in closed)
-        and (view := await chain.execution(start.execution_id))
-    ]
-    cancelled = [view for view in old if view.status is ExecutionStatus.CANCELLED and not view.resolved]
-    # A Safe's batch is atomic, so it cannot have been interrupted.
-    if upcoming or is_for_safe():
-        cancelled = []
-    pending = [view for view in old if view.status is ExecutionStatus.RUNNING]
-    if cancelled:
-        pending += await _without_successor(payer, latest, list(versions.values()), cancelled, successors)
-    target = upcoming or latest.definition
-    plans = [
-        await _plan(payer, view, versions[view.workflow_id], target, ending, replaced_by or {})
-        for view in pending
-    ]
-    plans = [plan for plan in plans if plan.action != "keep" or plan.version.workflow_id != current]
-    # A schedule needs only one execution that watches.
-    served = {
-        start.initiator
-        for _, start in successors
-        if any(plan.schedule and plan.schedule.address == start.initiator for plan in plans)
-        and (view := await chain.execution(start.execution_id))
-        and view.status is ExecutionStatus.RUNNING
-    }
+    successors = []
+    outdated = []
+    for logged, start in starts:
+        if start.workflow_id == current and start.initiator not in closed:
+            successors.append((logged, start))
+        else:
+            outdated.append((logged, start))
+    return successors, outdated
+
+
+async def _find_served_schedules(
+    payer: Payer, plans: list[RestartPlan], successors: list[Start]
+) -> set[Address]:
+    """Return the plans' schedules that already have a running execution on the current version."""
+    planned = {plan.schedule.address for plan in plans if plan.schedule is not None}
+    served = set()
+    for _, start in successors:
+        if start.initiator not in planned:
+            continue
+        view = await payer.chain.execution(start.execution_id)
+        if view is not None and view.status is ExecutionStatus.RUNNING:
+            served.add(start.initiator)
+    return served
+
+
+def _restart_once_per_schedule(plans: list[RestartPlan], already_served: set[Address]) -> list[RestartPlan]:
+    """Turn a schedule's further restarts into cancellations, because it needs only one execution that watches."""
+    served = set(already_served)
+    limited = list(plans)
     for number, plan in enumerate(plans):
-        if plan.action == "restart" and plan.schedule is not None:
-            if plan.schedule.address in served:
-                reason = "another execution of its schedule runs the new version"
-                plans[number] = replace(plan, action="cancel", reason=reason)
-            served.add(plan.schedule.address)
-    return [plan for plan in plans if not plan.is_cancelled or _should_resume(plan)]
+        if plan.action != "restart" or plan.schedule is None:
+            continue
+        if plan.schedule.address in served:
+            reason = "another execution of its schedule runs the new version"
+            limited[number] = replace(plan, action="cancel", reason=reason)
+        served.add(plan.schedule.address)
+    return limited
 
 
 def _should_resume(plan: RestartPlan) -> bool:
@@ -221,14 +240,19 @@ async def is_waiting(payer: Payer, execution: ExecutionView, version: Registered
     return True
 
 
-async def _without_successor(
+async def _find_interrupted(
     payer: Payer,
     latest: RegisteredWorkflow,
     versions: list[RegisteredWorkflow],
-    cancelled: list[ExecutionView],
+    executions: list[ExecutionView],
     successors: list[Start],
 ) -> list[ExecutionView]:
     """Return the executions that were cancelled after `latest` was registered, and that no later start replaces."""
+    cancelled = [
+        view for view in executions if view.status is ExecutionStatus.CANCELLED and not view.resolved
+    ]
+    if not cancelled:
+        return []
     chain = payer.chain
     progress = payer.progress
     since = await earliest_start(chain, versions)
