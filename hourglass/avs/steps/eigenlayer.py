@@ -1,7 +1,7 @@
 """Steps that set up the AVS in EigenLayer: metadata, operator sets, the slasher, admission and table generation."""
 
-from collections.abc import Mapping
-from dataclasses import astuple, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import astuple, dataclass, replace
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import (
@@ -154,13 +154,11 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
     """Update the registrar's allowlist, eject operators that were removed from it, and connect the registrar."""
     config = deployment.config
     site = deployment.stake
-    avs = deployment.avs
     if not config.operator_sets:
         return
     if "registrar" not in site.addresses:
         yield Note(site.chain_id, "The AVS keeps its own registrar, so `operators` has no effect.")
         return
-    manager = _manager(deployment)
     registrar = Target(site, REGISTRAR, site.addresses["registrar"])
     is_open = await registrar.read("isOpen", default=True)
     if is_open != config.open_registration:
@@ -171,45 +169,90 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
     wanted = [Address.parse(operator) for operator in config.operators]
     if added := [operator for operator in wanted if not await registrar.read("isAdmitted", operator)]:
         yield registrar.change(f"admit the operators {format_addresses(added)}", "setAdmitted", added, True)
-    members = {entry.id: await manager.read("getMembers", (avs, entry.id)) for entry in config.operator_sets}
-    since = await deployment.first_block()
-    admissions = await site.events(REGISTRAR, registrar.address, "OperatorAdmitted", since=since)
-    seen = [fields["operator"] for fields in admissions]
-    unlisted = sorted(set(seen).union(*members.values()) - set(wanted))
-    if removed := [operator for operator in unlisted if await registrar.read("isAdmitted", operator)]:
+    roster = await _read_roster(deployment, registrar, wanted)
+    if removed := roster.removed:
         yield registrar.change(
             f"stop admitting the operators {format_addresses(removed)}", "setAdmitted", removed, False
         )
-    is_connected = await manager.read("getAVSRegistrar", avs) == registrar.address
+    manager = _manager(deployment)
+    is_connected = await manager.read("getAVSRegistrar", deployment.avs) == registrar.address
     if not is_connected:
         yield manager.change(
-            f"use the registrar {registrar.address}", "setAVSRegistrar", avs, registrar.address
+            f"use the registrar {registrar.address}", "setAVSRegistrar", deployment.avs, registrar.address
         )
-    for operator in () if config.open_registration else unlisted:
-        if not (numbers := [number for number in members if operator in members[number]]):
+    if not config.open_registration:
+        for finding in _eject_unlisted(deployment, roster, admits_anyone=is_open or not is_connected):
+            yield finding
+    for cancellation in await _cancel_ejections(deployment, _find_outdated_ejections(roster)):
+        yield cancellation
+
+
+@dataclass(frozen=True, slots=True)
+class _Roster:
+    """The operators that the AVS file lists, beside those that the chain knows."""
+
+    wanted: Sequence[Address]
+    """The file's `operators`."""
+    members: Mapping[int, Sequence[Address]]
+    """The members of each operator set, by the set's ID."""
+    seen: Collection[Address]
+    """The operators that appear in the registrar's admission events."""
+    unlisted: Sequence[Address]
+    """The members and seen operators that the file does not list, sorted."""
+    removed: Sequence[Address]
+    """The unlisted operators that the registrar still admits."""
+
+
+async def _read_roster(deployment: AvsDeployment, registrar: Target, wanted: Sequence[Address]) -> _Roster:
+    manager = _manager(deployment)
+    members = {
+        entry.id: await manager.read("getMembers", (deployment.avs, entry.id))
+        for entry in deployment.config.operator_sets
+    }
+    since = await deployment.first_block()
+    admissions = await deployment.stake.events(REGISTRAR, registrar.address, "OperatorAdmitted", since=since)
+    seen = {fields["operator"] for fields in admissions}
+    unlisted = sorted(seen.union(*members.values()) - set(wanted))
+    removed = [operator for operator in unlisted if await registrar.read("isAdmitted", operator)]
+    return _Roster(wanted, members, seen, unlisted, removed)
+
+
+def _eject_unlisted(
+    deployment: AvsDeployment, roster: _Roster, *, admits_anyone: bool
+) -> Iterator[Change | Note]:
+    """Yield the ejections of the members that the file no longer lists, and a note for each that it never listed.
+
+    `admits_anyone` is True if, before this plan's changes, the allowlist does not keep an operator from joining again.
+    """
+    for operator in roster.unlisted:
+        numbers = [number for number, members in roster.members.items() if operator in members]
+        if not numbers:
             continue
-        if operator in seen or operator in removed:
-            is_admitted = is_open or not is_connected or operator in removed
-            # An operator voids an ejection by leaving that set first, so nothing else may share its operation.
-            for number in numbers:
-                ejection = _build_ejection(deployment, operator, number)
-                yield replace(ejection, is_separate=True, follows_shared=is_admitted)
-        else:
+        if operator not in roster.seen and operator not in roster.removed:
             yield Note(
-                site.chain_id,
+                deployment.stake.chain_id,
                 f"{operator} joined before admission was required, and remains a member. Add it to `operators` "
                 "and apply the file. To eject it, then remove it and apply the file again.",
             )
-    outdated = {
-        (operator, number): f"{operator} has left operator set {number}"
-        for operator in unlisted
-        for number in members
-        if operator not in members[number]
-    } | {
-        (operator, number): f"`operators` lists {operator} again" for operator in wanted for number in members
-    }
-    for cancellation in await _cancel_ejections(deployment, outdated):
-        yield cancellation
+            continue
+        is_admitted = admits_anyone or operator in roster.removed
+        # An operator voids an ejection by leaving that set first, so nothing else may share its operation.
+        for number in numbers:
+            ejection = _build_ejection(deployment, operator, number)
+            yield replace(ejection, is_separate=True, follows_shared=is_admitted)
+
+
+def _find_outdated_ejections(roster: _Roster) -> dict[tuple[Address, int], str]:
+    """Return why an ejection must not be executed any more, by operator and set."""
+    reasons = {}
+    for operator in roster.unlisted:
+        for number, members in roster.members.items():
+            if operator not in members:
+                reasons[operator, number] = f"{operator} has left operator set {number}"
+    for operator in roster.wanted:
+        for number in roster.members:
+            reasons[operator, number] = f"`operators` lists {operator} again"
+    return reasons
 
 
 def _build_ejection(deployment: AvsDeployment, operator: Address, number: int) -> Change:

@@ -7,14 +7,11 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from yaml import SafeLoader
-
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, GUARDED_FEEDS, in_every_build
 from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address, deploy_if_missing
 from hourglass.chain.local_networks import is_network_contract
-from hourglass.common.keccak import keccak
 from hourglass.common.terminal_text import WarningLine
 from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
@@ -23,13 +20,13 @@ from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.site import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.progress import AskConsent
-from hourglass.operations.project.allowed_calls import CALLS_KEY, encode_prefix, parse_allowed_calls
+from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.call_names import CallNames
+from hourglass.operations.project.constructor_arguments import convert_argument, convert_arguments
 from hourglass.operations.project.creations import Creation, check_callers, create2_salt
 from hourglass.operations.project.descriptions import describe_arguments, describe_policy
 from hourglass.operations.project.doubtful_terms import find_doubtful_terms
-from hourglass.operations.project.feed_settings import HASHED_TEXT, SELECTOR
 from hourglass.operations.project.forwarder_checks import describe_missing_target
 from hourglass.operations.project.mocks import clear_storage, constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
@@ -43,7 +40,6 @@ from hourglass.operations.project.policies import (
 from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
 from hourglass.operations.project.settings import CALLS_LIMIT, MAX_CREATION_BYTES, ContractSpec, is_forwarder
-from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.operations.safe_mode import add_caveat, is_for_safe, is_simulated
 from hourglass.project.contract_addresses import (
@@ -53,14 +49,11 @@ from hourglass.project.contract_addresses import (
     read_addresses,
     write_addresses,
 )
-from hourglass.settings.abi_values import parse_value
 from hourglass.settings.usage_errors import invalid_config_error, value_errors
-from hourglass.workflow.encoding.abi import AbiType, parse_type
-from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.abi import parse_type
 from hourglass.workflow.identifiers import Address, to_address
 
 RELAYED_FEEDS = ("GuardedStreamFeed", "KeyedFeed")
-OCTAL = re.compile(r"[+-]?0[0-9_]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +100,23 @@ async def deploy_contracts(
 
 
 @dataclass(frozen=True, slots=True)
+class _DeployPlan:
+    """A checked deployment on one chain. The keys are the names of the project's entries."""
+
+    recorded: Mapping[str, Address]
+    """The addresses in `addresses.json` before the deployment."""
+    known: Mapping[str, Address]
+    """The recorded addresses that stay as they are."""
+    addresses: Mapping[str, Address]
+    """The addresses after the deployment, in the order of creation."""
+    creations: Mapping[str, Creation]
+    in_place: Collection[str]
+    """The mocks that the creator constructs at their addresses, without the CREATE2 proxy."""
+    warnings: Mapping[str, str]
+    """A warning for each constructor that could not be simulated."""
+
+
+@dataclass(frozen=True, slots=True)
 class _Deployer:
     """Deploys contracts of a project on one chain."""
 
@@ -119,9 +129,6 @@ class _Deployer:
 
     async def deploy(self, contracts: Mapping[str, ContractSpec]) -> list[DeployedProjectContract]:
         """Deploy the policies and contracts that need it, and save each new address."""
-        folder = self.project.folder
-        chain = self.chain
-        note = self.sender.progress.note
         entries = {*self.project.config.policies, *contracts}
         contracts = self.project.deployable_contracts(contracts, self.sender.progress.warn)
         recorded = await self._read_recorded(entries)
@@ -135,37 +142,65 @@ class _Deployer:
             {name: contracts[name] for name in creations if name in contracts}, known | addresses
         )
         new = [name for name, creation in creations.items() if await self._is_new(creation, addresses[name])]
-        for name in new if self.options.shows_terms else ():
+        if self.options.shows_terms:
+            self._show_terms(new, addresses, creations)
+        if self.options.is_dry_run:
+            self.sender.progress.note("This was a dry run. Nothing was sent.")
+            return [DeployedProjectContract(name, address, 0) for name, address in addresses.items()]
+        self._confirm_doubtful_terms(new)
+        return await self._send(_DeployPlan(recorded, known, addresses, creations, in_place, warnings))
+
+    def _show_terms(
+        self, new: Sequence[str], addresses: Mapping[str, Address], creations: Mapping[str, Creation]
+    ) -> None:
+        note = self.sender.progress.note
+        for name in new:
             note(f"→ {name} will be a {creations[name].contract} at {addresses[name]}, deployed with:")
             for term in creations[name].terms:
                 note(f"    {term}")
-        if self.options.is_dry_run:
-            note("This was a dry run. Nothing was sent.")
-            return [DeployedProjectContract(name, address, 0) for name, address in addresses.items()]
-        if (confirm := self.options.confirm_doubts) and new:
-            section = "contracts" if chain is self.source else "destination_contracts"
-            entry = re.compile(rf"`(policies|{section})\.({'|'.join(map(re.escape, new))})[.\[`]")
-            with suppress(DefinitionError):  # a local network overwrites invalid entries
-                if doubts := [
-                    WarningLine(doubt) for doubt in find_doubtful_terms(self.project) if entry.search(doubt)
-                ]:
-                    confirm("\n".join((*map(str, doubts), "Deploy with these doubtful terms?")))
+
+    def _confirm_doubtful_terms(self, new: Sequence[str]) -> None:
+        """Get consent to the doubtful terms of the entries that are about to be deployed."""
+        confirm = self.options.confirm_doubts
+        if confirm is None or not new:
+            return
+        section = "contracts" if self.chain is self.source else "destination_contracts"
+        entry = re.compile(rf"`(policies|{section})\.({'|'.join(map(re.escape, new))})[.\[`]")
+        with suppress(DefinitionError):  # a local network overwrites invalid entries
+            doubts = [
+                WarningLine(doubt) for doubt in find_doubtful_terms(self.project) if entry.search(doubt)
+            ]
+            if doubts:
+                confirm("\n".join((*map(str, doubts), "Deploy with these doubtful terms?")))
+
+    async def _send(self, plan: _DeployPlan) -> list[DeployedProjectContract]:
+        """Create the planned entries in order. Each address is saved at once, so that a later error loses none."""
+        chain_id = self.chain.chain_id
+        progress = self.sender.progress
         deployed = []
-        saved = {name: address for name, address in recorded.items() if name in known or name in addresses}
-        for name, address in addresses.items():
+        saved = {
+            name: address
+            for name, address in plan.recorded.items()
+            if name in plan.known or name in plan.addresses
+        }
+        for name, address in plan.addresses.items():
             gas_used = 0
-            if name in creations:
-                creating = self._create(creations[name], addresses, recorded.get(name), name in in_place)
-                gas_used = await self.sender.progress.during(f"Deploying {name}", creating)
-                if name in warnings:
-                    add_caveat(chain.chain_id, warnings[name])
-            if name not in known:
+            if name in plan.creations:
+                creating = self._create(
+                    plan.creations[name], plan.addresses, plan.recorded.get(name), name in plan.in_place
+                )
+                gas_used = await progress.during(f"Deploying {name}", creating)
+                if name in plan.warnings:
+                    add_caveat(chain_id, plan.warnings[name])
+            if name not in plan.known:
                 saved[name] = address
                 if not is_simulated():
-                    write_addresses(folder, chain.chain_id, saved)
+                    write_addresses(self.project.folder, chain_id, saved)
             deployed.append(DeployedProjectContract(name, address, gas_used))
         if is_simulated():
-            note(f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}.")
+            progress.note(
+                f"→ After the Safe has executed the batch, run this command again to update {ADDRESSES}."
+            )
         return deployed
 
     @property
@@ -286,7 +321,7 @@ class _Deployer:
             if not (isinstance(spec, dict) and is_forwarder(spec)):
                 continue
             for target in dict.fromkeys(call for call, _ in parse_allowed_calls(spec[CALLS_KEY], CALLS_KEY)):
-                address = _convert_argument(
+                address = convert_argument(
                     parse_type("address"), target, {**self.references, **addresses}, self.project.folder
                 )
                 if target[1:] not in new and not await self.chain.has_code(to_address(address)):
@@ -343,7 +378,8 @@ class _Deployer:
             if kept and name in self._mocks and origin != kept and not is_for_safe():
                 # Only a mock at its own CREATE2 address is known to have got that address from this module. The user
                 # may have written any other, so the mock goes there.
-                addresses[name], creations[name] = kept, replace(creation, replaces_mock=origin is not None)
+                addresses[name] = kept
+                creations[name] = replace(creation, replaces_mock=origin is not None)
         return addresses, creations
 
     def _build_contract(
@@ -362,7 +398,7 @@ class _Deployer:
             # `$owner` may be the same account.
             labels[str(self.sender.account.address)] = "$creator"
             labels["phase_index"] = self.project.phase_name(name, spec)
-            values = _convert_arguments(compiled.contract.constructor, arguments, references, folder)
+            values = convert_arguments(compiled.contract.constructor, arguments, references, folder)
             contracts = {value: f"${key}" for key, value in references.items() if isinstance(value, Address)}
             allowed = replace(CallNames.of_loaded(folder), contracts=contracts).describe_allowed
             inputs = compiled.contract.constructor_inputs
@@ -502,63 +538,10 @@ def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: 
     with value_errors(f"The constructor of {name} takes ({', '.join(kinds)})"):
         if len(arguments) != len(kinds):
             raise ValueError(f"found {len(arguments)} arguments")
-        values = _convert_arguments(kinds, arguments, addresses, folder)
+        values = convert_arguments(kinds, arguments, addresses, folder)
         code = contract.encode_creation_code(*values)
     if len(code) > MAX_CREATION_BYTES and "(address,bytes)[]" in kinds:
         raise invalid_config_error(
             f"With its `calls`, {name} has {len(code):,} bytes of creation code. {CALLS_LIMIT}"
         )
     return code
-
-
-def convert_allowed_calls(folder: Path, given: object, addresses: References) -> list[tuple[Address, bytes]]:
-    """Return the target and prefix of each entry of `calls`, as the constructor gets them. Raises ValueError."""
-    entries = parse_allowed_calls(given, CALLS_KEY)
-    converted = _convert_argument(parse_type("(address,bytes)[]"), entries, addresses, folder)
-    return [(to_address(target), prefix) for target, prefix in converted]
-
-
-def _convert_arguments(
-    kinds: Sequence[str], arguments: Sequence[Any], addresses: References, folder: Path
-) -> list[Any]:
-    return [
-        _convert_argument(parse_type(kind), argument, addresses, folder)
-        for kind, argument in zip(kinds, arguments, strict=True)
-    ]
-
-
-def _convert_argument(kind: AbiType, given: Any, addresses: References, folder: Path) -> Any:
-    """Convert a constructor argument from the settings, where scalars are strings, to a value for the ABI encoder."""
-    if isinstance(given, list) and given and kind.name == "bytes":
-        return encode_prefix(given, lambda part, item: _convert_argument(part, item, addresses, folder))
-    if isinstance(given, list):
-        kinds = kind.parts or (kind.item,) * len(given)
-        if len(kinds) != len(given) or None in kinds:
-            raise ValueError(f"{given} is not a value of type {kind.name}")
-        return [
-            _convert_argument(part, item, addresses, folder)
-            for part, item in zip(kinds, given, strict=True)
-            if part
-        ]
-    if not isinstance(given, str):
-        return given
-    if given.startswith("$"):
-        if given[1:] not in addresses:
-            raise ValueError(f"{given} is unknown; use one of {', '.join('$' + name for name in addresses)}")
-        value = addresses[given[1:]]
-        return str(value) if isinstance(value, Address) else value
-    if kind.name == "bytes32" and (hashed := HASHED_TEXT.fullmatch(given)):
-        return keccak(hashed[1].encode())
-    if kind.name == "bytes32" and "keccak" in given.lower():
-        raise ValueError(f"{given} is not a hash: write keccak(TEXT), without quotes around the text")
-    if kind.name in ("bytes", "bytes4") and (function := SELECTOR.fullmatch(given)):
-        return parse_function_signature(function[1]).selector
-    if kind.name == "bool" and given.lower() in SafeLoader.bool_values:
-        return SafeLoader.bool_values[given.lower()]
-    if kind.name.startswith(("uint", "int")):
-        if (decimals := read_stated_decimals(folder, given)) is not None:
-            return decimals
-        if OCTAL.fullmatch(given):
-            raise ValueError(f"{given} is an octal number in YAML: write it without the leading 0")
-        given = given.replace("_", "")
-    return given if kind.name == "string" else parse_value(kind, given)

@@ -17,7 +17,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.allowed_calls import CALLS_KEY, listed_functions, parse_allowed_calls
 from hourglass.operations.project.call_names import CallNames
-from hourglass.operations.project.contracts import convert_allowed_calls
+from hourglass.operations.project.constructor_arguments import convert_allowed_calls
 from hourglass.operations.project.forwarder_checks import (
     FORWARDER_RULE,
     consumers_of,

@@ -31,7 +31,7 @@ from hourglass.monitoring.status_client import fetch_progress
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
 from hourglass.operations.project.call_names import CallNames
-from hourglass.operations.project.contracts import convert_allowed_calls
+from hourglass.operations.project.constructor_arguments import convert_allowed_calls
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.settings import ContractSpec, is_forwarder, load_project
 from hourglass.operations.releases.readiness import (

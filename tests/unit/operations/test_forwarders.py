@@ -14,7 +14,7 @@ from hourglass.extensions.delivery.contracts.consumer_errors import decode_deliv
 from hourglass.extensions.delivery.contracts.port import RefusalOutcome
 from hourglass.operations.declared.feed_kinds import choose_phase
 from hourglass.operations.project.call_names import CallNames
-from hourglass.operations.project.contracts import convert_allowed_calls
+from hourglass.operations.project.constructor_arguments import convert_allowed_calls
 from hourglass.operations.project.feed_settings import FeedConfig
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.templates import write_project
