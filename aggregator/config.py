@@ -2,7 +2,7 @@
 
 from pydantic import Field, model_validator
 
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import DEFAULT_REDELIVER_S, TimingConfig
 from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig, OtherChainConfig, check_destination_chains
 from hourglass.chain.transactions.account_config import KeyConfig
@@ -21,7 +21,7 @@ class PaceConfig(StrictModel):
     grace_s: float | None = Field(default=None, ge=0)
     recall_s: float = Field(default=5.0, gt=0)
     resubmit_s: float = Field(default=3.0, gt=0)
-    redeliver_s: float = Field(default=15.0, gt=0)
+    redeliver_s: float = Field(default=DEFAULT_REDELIVER_S, gt=0)
 
     def to_timing_config(self, sends_privately: bool = False) -> TimingConfig:
         """Convert these settings to the `TimingConfig` object that sessions use."""

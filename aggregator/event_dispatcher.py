@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 import structlog
 
-from aggregator.leader_rotation import retry_forever
+from aggregator.read_retries import retry_forever
 from hourglass.chain.events.past_events import FIRST_BLOCKS, AllEvents, BackfillBatch, watch_with_backfill
 from hourglass.chain.events.watcher import HeadAdvanced, Reorged
 from hourglass.chain.reading.scan_cache import forget_scans

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass.bls.curve import Backend
 from hourglass.bus.port import Bus
 from hourglass.certificate.certification import AnyCertificate, AnyTable, BadSignatures, read_signature

@@ -17,7 +17,8 @@ from enum import Enum
 
 from aggregator.attempt.events import ProofCostRead
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import MAX_TICK_RETRIES_PER_S, TimingConfig
+from aggregator.operator_load import MAX_TICK_RETRIES_PER_S
+from aggregator.timing import TimingConfig
 from hourglass.workflow.execution.aggregator_order import fallback_timeout_s, key_wait_s
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.phase_tolerance import key_tolerance_of

@@ -11,7 +11,7 @@ from aggregator.attempt.pacing import SlotTimers
 from aggregator.attempt.presence import StreamPresence
 from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certification import read_signature, set_key_of
 from hourglass.certificate.digests import SignedObservation, message_hash
 from hourglass.certificate.evidence import Equivocation, build_statement, member_signing_key

@@ -61,7 +61,8 @@ from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.tick_gate import TickGate
 from aggregator.attempt.ticks import TickResponses, TickTracker, summarize_responses
-from aggregator.leader_rotation import DAY_S, TimingConfig, backoff_s, min_backoff_s
+from aggregator.timing import DAY_S, TimingConfig
+from aggregator.work.retries import backoff_s, min_backoff_s
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import preceding_aggregators

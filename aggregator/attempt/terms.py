@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from aggregator.admission.claims import Owner
 from aggregator.attempt.alarm_backoff import AlarmBackoff
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot

@@ -16,7 +16,7 @@ from functools import partial
 import structlog
 
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import retry_forever
+from aggregator.read_retries import retry_forever
 from hourglass.bls.curve import Backend
 from hourglass.certificate.evidence import (
     Equivocation,

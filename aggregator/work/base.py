@@ -19,8 +19,9 @@ from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 import structlog
 
-from aggregator.leader_rotation import LeaderRotation, RetryState, min_backoff_s
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.supervision import supervise
+from aggregator.work.retries import RetryState, min_backoff_s
 from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.common.logger import LogRateLimiter
@@ -211,7 +212,7 @@ class Work(ABC, Generic[D]):
         finally:
             progress.is_in_flight = False
             if progress.next_try == before:
-                progress.next_try = self.now + DEFAULT_RETRY_S
+                progress.retry_at(self.now + DEFAULT_RETRY_S)
             self.wakeup.set()
 
     def schedule_retry(self, item: D, error: ChainError) -> None:

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 from aggregator.admission.claims import Claim, Owner, Urgency, tick_urgency
 from aggregator.admission.control import PERIOD_S, Admission
-from aggregator.leader_rotation import BLOCKS_PER_TURN, TimingConfig
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
+from aggregator.timing import BLOCKS_PER_TURN, TimingConfig
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError

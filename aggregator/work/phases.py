@@ -20,13 +20,16 @@ from aggregator.attempt.events import ConflictProven, ResultDelivered, SessionOp
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import SESSION_RETRY_POLICY, FailoverTracker, RetryState, retry_forever
+from aggregator.leader_rotation import FailoverTracker
+from aggregator.read_retries import retry_forever
 from aggregator.session_driver import ResponseEvent, SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.tracing import AttemptSpans
 from aggregator.work.base import Work
 from aggregator.work.phase_admission import PhaseTicket
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import SESSION_RETRY_POLICY
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import PROBE_ATTEMPT, ObservationSlot
@@ -397,7 +400,8 @@ class PhaseWork(Work[OpenAttempt]):
             if attempt.terms is not None and not is_decided and not attempt.is_discarded:
                 self._on_speculation_failed(attempt, attempt.terms)
             if attempt.needs_restart:
-                attempt.needs_restart, attempt.progress.next_try = False, self.now
+                attempt.needs_restart = False
+                attempt.progress.retry_now(self.now)
 
     def _on_speculation_failed(self, attempt: OpenAttempt, terms: AttemptContext) -> None:
         """Handle a speculative attempt that ended without a certificate.

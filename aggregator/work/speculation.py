@@ -21,9 +21,9 @@ from typing import Any
 import structlog
 
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import backoff_s
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
+from aggregator.work.retries import backoff_s
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult

@@ -13,10 +13,11 @@ from typing import Any
 import structlog
 
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TIMEOUT_RETRY_POLICY, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import TIMEOUT_RETRY_POLICY
 from aggregator.work.roll_call import RollCall
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.events.watcher import HeadAdvanced
@@ -35,8 +36,6 @@ would otherwise take the capacity from the work that can still succeed.
 """
 HOLD_POLL_S = 1.0
 DELIVERY_POLL_S = 30.0
-AT_ONCE = float("-inf")
-"""A `next_try` that adds nothing to a node's turn. The scheduler would delay an item that it finds unchanged."""
 
 log = structlog.get_logger(__name__)
 
@@ -197,7 +196,7 @@ class TimeoutWork(Work[MissedDeadline]):
         if cause is MissCause.OUTAGE and self.find_hold is not None:
             expired.hold = await self.find_hold(expired.attempt)
         expired.cause = cause
-        expired.progress.next_try = AT_ONCE
+        expired.progress.continue_in_turn()
         if expired.hold is not None:
             self._has_holds.set()
             log.info("a timeout waits until a quorum answers", **self.log_fields(expired))

@@ -18,8 +18,8 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import TimingConfig
 from aggregator.session_driver import SessionDependencies, SessionDriver
+from aggregator.timing import TimingConfig
 from hourglass.chain.calls import Call
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated

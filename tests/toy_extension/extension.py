@@ -11,9 +11,9 @@ from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.extension import Extension, Job, NodeCore
-from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.metrics import GAUGE, define_metric
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryPolicy, RetryState
 from hourglass.chain.port import Chain
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId

@@ -35,9 +35,9 @@ from aggregator.extensions.delivery.metrics import (
     remote_delivery_metric_families,
     repayment_metric_families,
 )
-from aggregator.leader_rotation import WorkState, delivery_retry_policy
 from aggregator.sending.sending_order import SendingOrder
 from aggregator.sending.sponsorship import SponsorshipResolver, read_bool_with_timeout
+from aggregator.work.retries import WorkState
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import SELECTOR_BYTES
@@ -243,7 +243,6 @@ def _build_local_job(core: NodeCore, deliveries: Deliveries) -> DeliveryWork:
         stopping=core.stopping,
         deliveries=deliveries,
         send=core.order.send_deferred,
-        waits=delivery_retry_policy(core.turns.pace.redeliver_s),
         delivered=core.phases.on_result_delivered,
         request_rescan=core.missed_events.emit,
         is_stream=core.source.is_stream,
@@ -272,7 +271,6 @@ def _build_remote_job(
             destination.reimbursements,
         ),
         send=SendingOrder(destination.sender.send, core.source.causes.classify_sponsor).send_deferred,
-        waits=local.waits,
         delivered=local.delivered,
         request_rescan=local.request_rescan,
         is_stream=local.is_stream,

@@ -12,9 +12,9 @@ from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.reports import ReportWork
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.extensions.delivery.jobs.tracked_feed import STATES, TrackedFeed
-from aggregator.leader_rotation import WorkState
 from aggregator.metrics import COUNTER, GAUGE, define_metric
 from aggregator.streams.latest import MAX_STREAMS
+from aggregator.work.retries import WorkState
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.amounts import WEI_PER_ETHER

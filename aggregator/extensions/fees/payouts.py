@@ -222,7 +222,7 @@ class CorrectionWork(VaultWork[OpenReport]):
         records = self.watch.attendance.records
         if records.counted_to.get(vault.address, 0) < item.block:
             self.watch.request_search()
-            item.progress.next_try = self.now + LATE_PHASE_S
+            item.progress.retry_at(self.now + LATE_PHASE_S)
             return
         own = records.tally_of(vault.address, report.pool, report.since_day).correction(absences)
         if own is None or report.reporter == self.turns.me:

@@ -308,7 +308,7 @@ class LockRefundWork(VaultWork[HeldLock]):
         if self.now < item.first_visit_at + MAX_RECOUNT_WAIT_S and self.recounts.has_unchecked_stream(
             item.execution
         ):
-            item.progress.next_try = self.now + RECOUNT_POLL_S
+            item.progress.retry_at(self.now + RECOUNT_POLL_S)
             return
         price = await self.read_gas_price()
         if (

@@ -115,14 +115,14 @@ class VaultWatch(VaultWork[VaultItem]):
         """Search soon."""
         search = self._search
         if not search.is_woken and self._followed is not None:
-            search.progress.next_try = max(search.progress.next_try, self.now + SEARCH_DELAY_S)
+            search.progress.retry_no_earlier_than(self.now + SEARCH_DELAY_S)
             self.wake(search)
 
     async def process_item(self, item: VaultItem) -> None:
         """Search, and schedule the next search. A network without an `AtCostVault` needs none while it is idle."""
         await self.search()
         self.wait_until(item, self.chain_time + HOUR_S if self.vaults else 2**63)
-        item.progress.next_try = self.now + SEARCH_INTERVAL_S
+        item.progress.retry_at(self.now + SEARCH_INTERVAL_S)
 
     async def search(self) -> None:
         """Read the events up to the last dispatched block. Raises ChainError."""

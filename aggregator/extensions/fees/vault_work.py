@@ -4,8 +4,9 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import VAULT_RETRY_POLICY
 from hourglass.chain.block_time import MAX_REWIND_SPAN, estimate_span_start_block
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.pools import DAY_S, HOUR_S
@@ -14,7 +15,6 @@ from hourglass.chain.transactions.pricing import reimbursable_price
 from hourglass.errors import ChainError, RevertedError
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 
-RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=3_600.0)
 PAID_REVERT_S = 60
 RECHECK_S = 600
 """Seconds between two reads of finished work, until no reorg can undo it."""
@@ -26,7 +26,7 @@ LEADER_TURNS = 2
 class VaultItem:
     """The scheduling state of one piece of work."""
 
-    progress: RetryState = field(default_factory=lambda: RetryState(0.0, RETRY_POLICY))
+    progress: RetryState = field(default_factory=lambda: RetryState(0.0, VAULT_RETRY_POLICY))
     visit_at: int = 0
     is_woken: bool = False
     """True if an event has arrived since the last visit began."""
@@ -70,7 +70,7 @@ class VaultWork(Work[Item]):
         super().schedule_retry(item, error)
         if isinstance(error, RevertedError) and error.was_mined:
             wait_s = min(PAID_REVERT_S * 4 ** min(item.progress.paid_failures - 1, 8), DAY_S)
-            item.progress.next_try = max(item.progress.next_try, self.now + wait_s)
+            item.progress.retry_no_earlier_than(self.now + wait_s)
 
     def wake(self, item: Item) -> None:
         """Visit the item as soon as possible."""
@@ -95,7 +95,7 @@ class VaultWork(Work[Item]):
         """
         listed = self.turns.allowlist
         if self.turns.me not in listed:
-            item.progress.next_try = self.now + (RECHECK_S if listed else self.turns.leader_turn_s)
+            item.progress.retry_at(self.now + (RECHECK_S if listed else self.turns.leader_turn_s))
             return False
         if item.turn is None or item.turn[0] != step:
             item.turn = step, self.now
@@ -103,7 +103,7 @@ class VaultWork(Work[Item]):
         position += len(listed) if goes_last and len(listed) > 1 else 0
         starts_at = item.turn[1] + LEADER_TURNS * position * self.turns.leader_turn_s
         if self.now < starts_at:
-            item.progress.next_try = starts_at
+            item.progress.retry_at(starts_at)
         return self.now >= starts_at
 
     async def is_final(self, item: Item) -> bool:

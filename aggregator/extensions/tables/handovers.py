@@ -17,11 +17,11 @@ import structlog
 
 from aggregator.extensions.tables import refresh_rule
 from aggregator.extensions.tables.known_sets import ListSets
-from aggregator.extensions.tables.refreshes import RETRY_POLICY
-from aggregator.leader_rotation import RetryState
 from aggregator.report_signatures import ReportSignatures
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import TABLE_RETRY_POLICY
 from hourglass.certificate.digests import handover_id
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.calls import Receipt
@@ -190,7 +190,9 @@ class HandoverWork(Work[DueHandover]):
             tracked.due = None
             return
         if tracked.due is None or (tracked.due.successor, tracked.due.terms) != (final[0], terms):
-            tracked.due = DueHandover(tracked, latest, final[0], terms, RetryState(self.now, RETRY_POLICY))
+            tracked.due = DueHandover(
+                tracked, latest, final[0], terms, RetryState(self.now, TABLE_RETRY_POLICY)
+            )
             tracked.failure = None
         tracked.due.following = final[1] if len(final) > 1 else None
 

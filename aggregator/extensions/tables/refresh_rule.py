@@ -4,7 +4,8 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from enum import Enum
 
-from aggregator.leader_rotation import DAY_S, backoff_s
+from aggregator.timing import DAY_S
+from aggregator.work.retries import backoff_s
 from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
 from hourglass.chain.calls import FeeQuote, Receipt
 from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S

@@ -14,9 +14,10 @@ import structlog
 
 from aggregator.extensions.tables import refresh_rule
 from aggregator.extensions.tables.refresh_rule import POLLS_PER_SURVEY, Funds, Hold, Losses, Need
-from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import TABLE_RETRY_POLICY
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.port import Chain
 from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
@@ -26,9 +27,6 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 
-RETRY_POLICY = RetryPolicy(
-    initial_backoff_s=15.0, max_backoff_s=600.0, max_local_backoff_s=180.0, event_timeout_s=60.0
-)
 NOT_DUE = "RefreshNotDue"
 
 OpenVerifiers = Callable[[], Awaitable[Sequence[TableRefresher]]]
@@ -156,7 +154,7 @@ class RefreshWork(Work[DueRefresh]):
         latest = await tracked.verifier.latest_timestamp(tracked.operator_set)
         due = tracked.due
         if due is None or due.latest != latest:
-            due = DueRefresh(tracked, latest, RetryState(self.now, RETRY_POLICY))
+            due = DueRefresh(tracked, latest, RetryState(self.now, TABLE_RETRY_POLICY))
             tracked.due = due
             tracked.failure = None
         await self._update_need(due, cause)
@@ -164,7 +162,7 @@ class RefreshWork(Work[DueRefresh]):
         if hold is not None and hold is not due.hold:
             log.info("a table's refresh is postponed", detail=hold.value, **self.log_fields(due))
         if hold is None and not due.is_ready:
-            due.progress.since = self.now  # All aggregators see a hold end at about the same time.
+            due.progress.restart_turns(self.now)  # All aggregators see a hold end at about the same time.
         if hold is not None and cause is RefreshCause.STAKE:
             tracked.failure = None
         due.hold = hold

@@ -150,7 +150,7 @@ def build_schema(kind: SettingsKind) -> dict[str, Any]:
 def setting_descriptions(model: type[BaseModel]) -> dict[str, str]:
     """Return the docstring of each documented setting in a section, by setting name."""
     from aggregator.config import PaceConfig
-    from aggregator.leader_rotation import TimingConfig
+    from aggregator.timing import TimingConfig
 
     if model is PaceConfig:
         # PaceConfig mirrors the fields of Pace, where they are documented.

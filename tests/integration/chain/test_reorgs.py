@@ -13,7 +13,8 @@ from support.chain.shared_chain import SharedChain
 from support.pacing import mine_until_done
 from support.waiting import TIMEOUT_S, eventually
 
-from aggregator.leader_rotation import LeaderRotation, retry_forever
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.read_retries import retry_forever
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.calls import ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.client import EvmChain

@@ -23,8 +23,9 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.extensions.fees.extension import VaultJobs
 from aggregator.extensions.fees.record_store import MemoryStore, RecordStore
 from aggregator.extensions.fees.records import FeeRecords
-from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.session_driver import SessionDependencies
+from aggregator.timing import TimingConfig
 from aggregator.work.ticking_streams import TickingStreams
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
@@ -293,7 +294,8 @@ async def skip_delays_until_idle(scene: Scene) -> None:
         for job in (cast(Any, job) for node in scene.running for job in node.jobs.all):
             for item in job.pending_items():
                 if item.progress.is_in_flight or not job.earliest_start_time(item):
-                    is_busy, item.progress.next_try = True, 0.0
+                    is_busy = True
+                    item.progress.clear_backoff()
                     job.wakeup.set()
         return not is_busy
 

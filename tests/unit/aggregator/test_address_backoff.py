@@ -2,7 +2,7 @@
 
 import pytest
 
-from aggregator.leader_rotation import AddressBackoff
+from aggregator.work.address_backoff import AddressBackoff
 from hourglass.workflow.identifiers import Address
 
 SCHEDULE, OTHER = Address(b"\x01" * 20), Address(b"\x02" * 20)

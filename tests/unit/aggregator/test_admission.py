@@ -8,8 +8,8 @@ from support import samples
 from aggregator.admission.claims import ROUTINE_TURN, Claim, ClaimQueue, Owner, Urgency, tick_urgency
 from aggregator.admission.control import BURST_PLACES, LEASE_S, MAX_QUEUED_S, SILENT_S, Admission, RoundTrip
 from aggregator.admission.window import CALM_S, INITIAL_LIMIT, MIN_LIMIT, TARGET_S, Window
-from aggregator.leader_rotation import TimingConfig
 from aggregator.sources.port import OpenWork
+from aggregator.timing import TimingConfig
 from aggregator.work.phase_admission import PhaseTicket, phase_urgency
 from hourglass import Call, Context, Workflow, moved_by
 from hourglass.testing.virtual_time import run_simulated

@@ -9,7 +9,8 @@ from structlog.testing import capture_logs
 from support import samples
 from support.cases import task_samples
 
-from aggregator.leader_rotation import LeaderRotation, retry_forever
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.read_retries import retry_forever
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.sources.tasks import TaskSource

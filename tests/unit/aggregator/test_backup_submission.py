@@ -8,7 +8,7 @@ from unit.aggregator.test_series_session import answer, certified, clock, of, se
 
 from aggregator.attempt.events import AttestationReceived, Certify, Submit, TimerFired
 from aggregator.attempt.session import MIN_BACKUP_WAIT_DIVISOR, PhaseSession
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.phases import PhaseType
 

@@ -23,9 +23,9 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.evidence.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
-from aggregator.leader_rotation import TimingConfig
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.status.status_report import NodeReport
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import decode_evidence, encode_evidence

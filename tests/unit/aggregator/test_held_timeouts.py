@@ -10,9 +10,12 @@ from support.waiting import on_virtual_time
 from unit.aggregator.test_session import ADDRESSES, FIRST, session
 
 from agent.rules.checks import check_phase
-from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.port import OpenWork
+from aggregator.timing import TimingConfig
 from aggregator.work.phases import OpenAttempt, PhaseWork
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import SESSION_RETRY_POLICY
 from aggregator.work.roll_call import PRESENT_S, PROBE_INTERVAL_S, LatestTable, RollCall
 from aggregator.work.timeouts import DELIVERY_POLL_S, Hold, TimeoutWork
 from hourglass.certificate.table_rule import TableFacts

@@ -38,8 +38,9 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import OperatorLoad, TimingConfig
+from aggregator.operator_load import OperatorLoad
 from aggregator.session_driver import SessionDependencies, SessionDriver
+from aggregator.timing import TimingConfig
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest

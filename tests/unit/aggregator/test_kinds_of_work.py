@@ -11,15 +11,12 @@ from structlog.testing import capture_logs
 from support.waiting import eventually, on_virtual_time
 
 from aggregator.event_dispatcher import EventDispatcher
-from aggregator.leader_rotation import (
-    DELIVERY_RETRY_POLICY,
-    SCHEDULE_RETRY_POLICY,
-    LeaderRotation,
-    RetryState,
-    TimingConfig,
-    WorkState,
-)
+from aggregator.extensions.delivery.jobs.retry_policy import BASE_POLICY
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.timing import TimingConfig
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState, WorkState
+from aggregator.work.retry_policies import SCHEDULE_RETRY_POLICY
 from hourglass.chain.events.past_events import AllEvents
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -99,7 +96,7 @@ class Errand:
     """For somebody."""
 
     whose: str
-    progress: RetryState = field(default_factory=lambda: RetryState(0.0, DELIVERY_RETRY_POLICY))
+    progress: RetryState = field(default_factory=lambda: RetryState(0.0, BASE_POLICY))
 
 
 @dataclass(eq=False, kw_only=True)
@@ -159,22 +156,22 @@ def test_failing_item_is_retried_with_backoff_and_blocks_no_other() -> None:
             tried = [at for at, _ in worked([Errand("creator")], 3_600.0, error).begun]
         pauses = [after - before for before, after in pairwise(tried)]
         assert pauses == sorted(pauses)
-        assert (pauses[0], pauses[-1]) == (2.0, DELIVERY_RETRY_POLICY.max_local_backoff_s)
+        assert (pauses[0], pauses[-1]) == (2.0, BASE_POLICY.max_local_backoff_s)
         assert logs
 
 
 def test_rejected_item_is_abandoned_after_a_day() -> None:
-    progress, now = RetryState(0.0, DELIVERY_RETRY_POLICY), 0.0
+    progress, now = RetryState(0.0, BASE_POLICY), 0.0
     while progress.state is not WorkState.GIVEN_UP:
         now = max(now, progress.next_try)
         progress.record_rejection(now, "busy")
-    assert progress.tries == DELIVERY_RETRY_POLICY.max_attempts
+    assert progress.tries == BASE_POLICY.max_attempts
     assert 20 * 3_600 < now < 30 * 3_600
 
 
 def test_paid_failures_exhaust_retries_after_at_least_ten_minutes() -> None:
-    progress, now = RetryState(0.0, DELIVERY_RETRY_POLICY), 0.0
-    for _ in range(int(DELIVERY_RETRY_POLICY.max_paid_attempts)):
+    progress, now = RetryState(0.0, BASE_POLICY), 0.0
+    for _ in range(int(BASE_POLICY.max_paid_attempts)):
         now = max(now, progress.next_try)
         progress.record_rejection(now, "busy", is_paid=True)
     assert progress.state is WorkState.GIVEN_UP
@@ -182,7 +179,7 @@ def test_paid_failures_exhaust_retries_after_at_least_ten_minutes() -> None:
 
 
 def test_our_own_trouble_is_no_reason_to_give_up() -> None:
-    progress = RetryState(0.0, DELIVERY_RETRY_POLICY)
+    progress = RetryState(0.0, BASE_POLICY)
     for _ in range(1_000):
         progress.record_local_failure(progress.next_try, "The daily budget is spent.")
     assert progress.state is WorkState.DUE

@@ -29,9 +29,9 @@ from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import TimingConfig
 from aggregator.sending.non_signer_proofs import MAX_TABLES, GasCosts, NonSignerProofs
 from aggregator.session_driver import SessionDependencies, SessionDriver
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import CachedRead

@@ -11,10 +11,13 @@ from aggregator.attempt.events import ChainTimeAdvanced, SessionOpened
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.port import OpenWork
+from aggregator.timing import TimingConfig
 from aggregator.work.phases import OpenAttempt, PhaseWork
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import SESSION_RETRY_POLICY
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.events.watcher import HeadAdvanced

@@ -9,9 +9,9 @@ from aggregator.attempt.events import AttestationReceived, SessionOpened
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import TimingConfig
 from aggregator.sending.non_signer_proofs import NonSignerProofs
 from aggregator.session_driver import SessionDependencies, SessionDriver
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.chain.calls import Call, FeeQuote, Receipt, SubmitPhaseResult
 from hourglass.chain.transactions.measured_gas import OWN_NON_SIGNER_GAS

@@ -21,7 +21,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.observation_choice import choose_observers
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.digests import SignedObservation
 from hourglass.reasons import Reason

@@ -8,8 +8,8 @@ import pytest
 from support import samples
 from support.cases import report_samples
 
-from aggregator.leader_rotation import TimingConfig
 from aggregator.report_signatures import CertifiedReport, ReportSignatures
+from aggregator.timing import TimingConfig
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.certificate.digests import message_hash

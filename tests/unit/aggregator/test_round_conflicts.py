@@ -21,7 +21,7 @@ from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
 from aggregator.evidence.equivocations import EvidenceStore
 from aggregator.evidence.round_conflicts import MAX_BYTES_PER_OPERATOR, MAX_SUSPECTS, RoundConflicts
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass.certificate.evidence import Equivocation
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason

@@ -30,7 +30,8 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import OperatorLoad, TimingConfig
+from aggregator.operator_load import OperatorLoad
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest

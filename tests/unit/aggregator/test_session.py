@@ -32,7 +32,7 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certificates import certify, certify_ecdsa
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring.triggers import delivered

@@ -29,8 +29,9 @@ from aggregator.attempt.pacing import SlotTimers
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import OperatorLoad, TimingConfig
+from aggregator.operator_load import OperatorLoad
 from aggregator.session_driver import SessionDependencies, SessionDriver
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.reasons import Reason

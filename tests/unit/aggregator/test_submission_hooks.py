@@ -5,7 +5,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.timing import TimingConfig
 from aggregator.work.speculation import SpeculativeExecution, SpeculativeExecutor
 from hourglass.chain.calls import Call, SubmitPhaseResult
 from hourglass.testing.virtual_time import run_simulated

@@ -28,8 +28,8 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import StepTimes
 from aggregator.config import AggregatorConfig
-from aggregator.leader_rotation import TimingConfig
 from aggregator.session_driver import SessionDependencies, SessionDriver
+from aggregator.timing import TimingConfig
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.certificates import certify, certify_ecdsa
 from hourglass.certificate.digests import task_message_hash

@@ -8,9 +8,12 @@ from typing import Any
 import pytest
 from support import samples
 
-from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.sources.port import OpenWork
+from aggregator.timing import TimingConfig
 from aggregator.work.phases import OpenAttempt, PhaseWork
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import SESSION_RETRY_POLICY
 from aggregator.work.timeouts import MAX_PENDING_TIMEOUTS, MAX_PENDING_UNDER_OVERLOAD, TimeoutWork
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt
 from hourglass.chain.events.watcher import HeadAdvanced

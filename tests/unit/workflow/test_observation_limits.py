@@ -9,7 +9,7 @@ from agent.performers.reducing import apply_builtin_reducer
 from aggregator.attempt.events import ChainTimeAdvanced, ObservationReceived, RecordProblem
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TimingConfig
+from aggregator.timing import TimingConfig
 from hourglass import Context, Workflow, majority
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest

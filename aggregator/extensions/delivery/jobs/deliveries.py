@@ -8,7 +8,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import takewhile
 from typing import Any
@@ -23,23 +23,17 @@ from aggregator.extensions.delivery.jobs.pending_results import (
     PendingDelivery,
     ResultKey,
     WorkflowPhase,
-    keep_owed,
-    queue_owed,
 )
-from aggregator.leader_rotation import (
-    DAY_S,
-    DELIVERY_RETRY_POLICY,
+from aggregator.extensions.delivery.jobs.retry_policy import (
     MAX_UNSPONSORED_REVERTS,
-    TERMINAL_STATES,
-    TOP_UP_POLL_S,
-    AddressBackoff,
-    RetryPolicy,
-    RetryState,
-    WorkState,
-    retry_forever,
+    DeliveryRetryPolicy,
+    build_same_block_backoff,
 )
+from aggregator.read_retries import retry_forever
 from aggregator.session_driver import SendCall
+from aggregator.work.address_backoff import AddressBackoff
 from aggregator.work.base import Work
+from aggregator.work.retries import TERMINAL_STATES, RetryState, WorkState
 from hourglass.chain.block_time import MAX_REWIND_SPAN, BlockSpan
 from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.events.past_events import BackfillBatch
@@ -75,8 +69,6 @@ INITIAL_BACKFILL = BlockSpan(1_000, 1_000)
 This range is enough to find most pending deliveries.
 """
 MAX_RECEIPTS = 2_048
-SAME_BLOCK_BACKOFF_S = 60.0
-"""Initial seconds without same-block delivery to a consumer after such a delivery has reverted."""
 RECENT_RESULT_S = 3_600
 """The age at startup up to which a result raises an alert although this node never had a chance to deliver it."""
 
@@ -93,7 +85,7 @@ class DeliveryWork(Work[PendingDelivery]):
     name: str = "deliveries"
     deliveries: Deliveries
     send: SendCall
-    waits: RetryPolicy = DELIVERY_RETRY_POLICY
+    retry_policy: DeliveryRetryPolicy = field(init=False)
     delivered: Callable[[ExecutionId], None] = lambda _: None
     """A callback that receives the execution ID whenever a consumer has processed a result, from any aggregator."""
     request_rescan: Callable[[], None] = lambda: None
@@ -105,7 +97,7 @@ class DeliveryWork(Work[PendingDelivery]):
     """
     decisions: Decisions | None = None
     """If None, only consumers keep a need from being served twice."""
-    pending: PendingDeliveries = field(default_factory=PendingDeliveries)
+    pending: PendingDeliveries = field(init=False)
     receipts: BoundedCache[ResultKey, LoggedDeliveryEvent] = field(
         default_factory=lambda: BoundedCache(MAX_RECEIPTS)
     )
@@ -135,18 +127,20 @@ class DeliveryWork(Work[PendingDelivery]):
     """
     _in_flight_wei: Counter[Address] = field(default_factory=Counter)
     """The wei that each payer must still reimburse for this node's deliveries that are not mined yet."""
-    _same_block_backoff: AddressBackoff = field(
-        default_factory=lambda: AddressBackoff(SAME_BLOCK_BACKOFF_S, DAY_S)
-    )
+    _same_block_backoff: AddressBackoff = field(default_factory=build_same_block_backoff)
     """Suspends same-block delivery to a consumer after a revert, which costs this node gas but may be a mere race."""
     _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
     """An `asyncio.Event` that wakes the task that reads missing data about results from the contracts."""
+
+    def __post_init__(self) -> None:
+        self.retry_policy = DeliveryRetryPolicy(self.turns.pace.redeliver_s)
+        self.pending = PendingDeliveries(retry_policy=self.retry_policy)
 
     # ── Tracking pending deliveries ───────────────────────────────────────────────────────────────────
 
     async def reset_from_block(self, first: BlockNumber) -> None:
         """Discard all state and start following events from block `first`."""
-        self.pending = PendingDeliveries(first, self.waits)
+        self.pending = PendingDeliveries(first, self.retry_policy)
         self._is_following = self._has_recent_history = False
         self.receipts.clear()
         if self.decisions is not None:
@@ -356,7 +350,7 @@ class DeliveryWork(Work[PendingDelivery]):
             unpaid for unpaid in self._iter_unpaid(delivery.workflow_phase) if not self.is_unsponsored(unpaid)
         )
         if next(own, None) is delivery:
-            delivery.progress.next_try = min(delivery.progress.next_try, self.now + TOP_UP_POLL_S)
+            delivery.progress.poll_for_top_up(self.now)
 
     @staticmethod
     def _require_cover(
@@ -381,7 +375,8 @@ class DeliveryWork(Work[PendingDelivery]):
         older = takewhile(lambda other: other is not delivery, self.pending.iter_undelivered())
         if not any(other.is_unpaid and other.workflow_phase == delivery.workflow_phase for other in older):
             return False
-        delivery.has_yielded, delivery.progress.next_try = True, self.now
+        delivery.has_yielded = True
+        delivery.progress.retry_now(self.now)
         self._resume_unpaid(delivery.workflow_phase)
         return True
 
@@ -396,7 +391,7 @@ class DeliveryWork(Work[PendingDelivery]):
     def _resume_unpaid(self, workflow_phase: WorkflowPhase) -> None:
         for delivery in self._iter_unpaid(workflow_phase):
             if not delivery.progress.is_in_flight:
-                delivery.progress.next_try = self.now
+                delivery.progress.retry_now(self.now)
         self.wakeup.set()
 
     def _record_subsidy(self, call: DeliverResult) -> None:
@@ -462,8 +457,8 @@ class DeliveryWork(Work[PendingDelivery]):
         ]
         if (newer := await decisions.find_newer(delivery, later, consumer.account)) is None:
             return False
-        delivery.has_deferred, delivery.progress.next_try = True, self.now + self.waits.initial_backoff_s
-        newer.progress.next_try = min(newer.progress.next_try, self.now)
+        delivery.has_deferred = True
+        self.retry_policy.defer_to(delivery.progress, newer.progress, self.now)
         return True
 
     async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
@@ -551,7 +546,7 @@ class DeliveryWork(Work[PendingDelivery]):
         self.pending.mark_processed(delivery)
         if delivery.progress.state is WorkState.FAILING:
             for other in self._failing_owed(delivery):
-                other.next_try = self.now  # Their target has probably resumed.
+                other.retry_now(self.now)  # Their target has probably resumed.
         delivery.progress.mark_done(self.now)
 
     def _failing_owed(self, delivery: PendingDelivery) -> Iterator[RetryState]:
@@ -575,23 +570,15 @@ class DeliveryWork(Work[PendingDelivery]):
         is_unsponsored = self.is_unsponsored(delivery)
         before = progress.state, progress.error
         if refusal.outcome is RefusalOutcome.TRY_AGAIN:
-            if is_unsponsored:
-                progress.policy = replace(self.waits, max_paid_attempts=MAX_UNSPONSORED_REVERTS)
-            progress.record_rejection(self.now, refusal.error, is_paid)
-            if delivery.is_owed and not (progress.paid_failures or is_unsponsored):
-                queue_owed(progress, self._failing_owed(delivery), self.now)
-            elif delivery.is_owed and not is_unsponsored:
-                keep_owed(progress, self.now)
+            self._record_rejection(delivery, refusal.error, is_paid)
         else:
             is_declined = refusal.outcome is RefusalOutcome.DECLINED
             progress.mark_terminal(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)
         if is_unsponsored:
             if is_paid:
                 self.pending.sponsorship.record_revert(delivery.workflow_phase)
-            if progress.state is WorkState.GIVEN_UP:
-                # Any third party can produce a result that no consumer accepts, so this does not count as an abandoned
-                # delivery.
-                progress.state = WorkState.DECLINED
+            # Any third party can produce a result that no consumer accepts, so this is no abandoned delivery.
+            progress.decline_if_given_up()
         if (progress.state, progress.error) == before:
             return
         is_given_up = progress.state is WorkState.GIVEN_UP
@@ -605,6 +592,16 @@ class DeliveryWork(Work[PendingDelivery]):
         is_named = refusal.reason in (*TRUST_REASONS, Reason.CALL_EXPIRED)
         reason = refusal.reason if is_named else Reason.CONSUMER_FAILED
         self.log_event(delivery, event, reason, refusal.error, is_given_up)
+
+    def _record_rejection(self, delivery: PendingDelivery, error: str, is_paid: bool) -> None:
+        progress = delivery.progress
+        if self.is_unsponsored(delivery):
+            self.retry_policy.record_unsponsored_rejection(progress, self.now, error, is_paid=is_paid)
+        elif delivery.is_owed:
+            others = self._failing_owed(delivery)
+            self.retry_policy.record_owed_rejection(progress, self.now, error, is_paid=is_paid, others=others)
+        else:
+            self.retry_policy.record_rejection(progress, self.now, error, is_paid=is_paid)
 
     def _was_lost_before_startup(self, delivery: PendingDelivery) -> bool:
         """Return True if an old result failed for good at its first try. Every restart finds such a result again."""

@@ -9,16 +9,13 @@ and `unknown_executions`).
 """
 
 from collections import Counter, OrderedDict
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 
-from aggregator.leader_rotation import (
-    DELIVERY_RETRY_POLICY,
-    TERMINAL_STATES,
-    RetryPolicy,
-    RetryState,
-    WorkState,
+from aggregator.extensions.delivery.jobs.retry_policy import (
+    DeliveryRetryPolicy,
 )
+from aggregator.work.retries import TERMINAL_STATES, RetryState, WorkState
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.workflow.definition import Consumer
@@ -33,15 +30,10 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.streams.actions import MAX_LIFETIME_S, holds_calls, is_owed, split_terms
+from hourglass.workflow.streams.actions import is_owed
 
 WorkflowInitiator = tuple[WorkflowId, Address]
 WorkflowPhase = tuple[WorkflowId, PhaseIndex]
-UNSTATED_LIFETIME_S = 600
-"""The time for which calls without terms are retried at a steady pace: their default lifetime after a timer."""
-OWED_REVERT_BACKOFF = 4
-OWED_POLL_BACKOFFS = 4
-"""The time between two retries of a phase's owed calls, in initial backoffs: a minute by default."""
 
 
 @dataclass(slots=True)
@@ -182,7 +174,7 @@ class PendingDeliveries:
 
     first: BlockNumber = BlockNumber(0)
     """The block at which the node began to follow new events. Older events are read in the background."""
-    waits: RetryPolicy = DELIVERY_RETRY_POLICY
+    retry_policy: DeliveryRetryPolicy = field(default_factory=DeliveryRetryPolicy)
     started_before: int | None = None
     """The number of executions started before block `first`, or None until it has been read from the contract."""
     is_backfill_complete: bool = False
@@ -334,7 +326,7 @@ class PendingDeliveries:
                 workflow = started.workflow_id
                 arguments = DeliveryArguments(*key, number, completed.result, workflow)
                 start = None if started.initiator is None else (started.workflow_id, started.initiator)
-                progress = RetryState(completed.since, retry_policy_for(completed.result, self.waits))
+                progress = self.retry_policy.begin(completed.result, completed.since)
                 delivered = self._delivered.get(key)
                 delivery = PendingDelivery(arguments, workflow, completed.block, progress, start, delivered)
                 delivery.is_owed = is_owed(completed.result)
@@ -561,34 +553,3 @@ class PendingDeliveries:
             for delivery in self.deliveries.values()
             if delivery.arguments.execution_id == execution_id
         )
-
-
-def retry_policy_for(result: bytes, usual: RetryPolicy) -> RetryPolicy:
-    """Return the policy for a result. A decision must not back off past its expiry, and owed calls never give up."""
-    if not holds_calls(result):
-        return usual
-    if is_owed(result):
-        return replace(usual, max_attempts=float("inf"))
-    terms, _ = split_terms(result)
-    lifetime_s = UNSTATED_LIFETIME_S if terms is None else min(terms.lifetime_s, MAX_LIFETIME_S)
-    steady = int(lifetime_s // usual.initial_backoff_s)
-    return replace(usual, steady_attempts=steady, max_attempts=usual.max_attempts + steady)
-
-
-def keep_owed(progress: RetryState, now: float) -> None:
-    """Delay owed calls that keep reverting on-chain, instead of giving them up.
-
-    They can still act, so an alert that they were given up would invite a second payment. Each revert costs this node
-    gas, so the delay grows fast: a month has five further tries.
-    """
-    if progress.state is WorkState.GIVEN_UP:
-        excess = progress.paid_failures - progress.policy.max_paid_attempts
-        progress.state = WorkState.FAILING
-        progress.next_try = now + progress.policy.max_backoff_s * OWED_REVERT_BACKOFF**excess
-
-
-def queue_owed(progress: RetryState, others: Iterable[RetryState], now: float) -> None:
-    """Put rejected owed calls behind the others of their phase, so that their number does not raise the retries."""
-    if progress.tries > 1:
-        last = max((other.next_try for other in others), default=now)
-        progress.next_try = max(last, now) + OWED_POLL_BACKOFFS * progress.policy.initial_backoff_s

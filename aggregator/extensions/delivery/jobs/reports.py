@@ -17,8 +17,9 @@ from typing import Any
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
 from aggregator.extensions.delivery.jobs.reorg_watch import ReorgWatch
-from aggregator.leader_rotation import WorkState, retry_forever
+from aggregator.read_retries import retry_forever
 from aggregator.report_signatures import CertifiedReport, ReportSignatures
+from aggregator.work.retries import WorkState
 from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
@@ -304,7 +305,7 @@ class ReportWork(DeliveryWork):
         """Simulate the delivery. If a reorg has removed an earlier one, its checks no longer count."""
         prepared = await super()._prepare_delivery(delivery)
         if isinstance(prepared, DeliverResult):
-            delivery.progress.rechecks = 0
+            delivery.progress.forget_rechecks()
         return prepared
 
     async def _diagnose_revert(self, delivery: PendingDelivery, error: RevertedError) -> None:
@@ -336,7 +337,7 @@ class ReportWork(DeliveryWork):
         if final < delivery.completed:
             if confirmations == UNTIL_FINALIZED:
                 self._needs_finality.set()
-            delivery.progress.since = self.now
+            delivery.progress.restart_turns(self.now)
             return float("inf")
         return super().earliest_start_time(delivery)
 

@@ -32,11 +32,12 @@ from aggregator.extensions.delivery.jobs.tracked_feed import (
     chosen_proof,
 )
 from aggregator.extensions.delivery.jobs.tracked_forwarder import TrackedForwarder
-from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.session_driver import SendCall
 from aggregator.streams.latest import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.streams.tables import FeedTerms, StreamTables
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState, WorkState
+from aggregator.work.retry_policies import FEED_RETRY_POLICY
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.encoding.codec import ERROR_SELECTOR
@@ -152,16 +153,16 @@ class StreamFeedWork(Work[TrackedFeed]):
         if tracked.can_halt_early(now):
             tracked.is_due = True
             tracked.paid_from = now
-            tracked.progress.since = now
+            tracked.progress.restart_turns(now)
             tracked.is_due_only_for_read = False
         elif not tracked.is_due or tracked.is_due_only_for_read:
             if tracked.can_wait_for_deposit(now) and tracked.needs_update:
                 tracked.is_due = True
-                tracked.progress.since = max(now, tracked.paid_from)
+                tracked.progress.restart_turns(max(now, tracked.paid_from))
                 tracked.is_due_only_for_read = False
             elif not tracked.is_due and now >= tracked.read_at + FEED_REFRESH_INTERVAL_S:
                 tracked.is_due = True
-                tracked.progress.since = now
+                tracked.progress.restart_turns(now)
                 tracked.is_due_only_for_read = True
         if tracked.is_due:
             self.wakeup.set()
@@ -248,7 +249,8 @@ class StreamFeedWork(Work[TrackedFeed]):
             tracked.progress.mark_terminal(WorkState.DECLINED, declined.detail)
             # A gas spike or an empty deposit may end long before the next tick.
             if tracked.value.sends_calls and tracked.sendable_keys():
-                tracked.is_due, tracked.progress.since = True, self.now + FEED_REFRESH_INTERVAL_S
+                tracked.is_due = True
+                tracked.progress.restart_turns(self.now + FEED_REFRESH_INTERVAL_S)
         if tracked.is_served_by_others:
             tracked.served_at = self.now
         is_stuck = tracked.is_unpaid and not tracked.is_served_by_others

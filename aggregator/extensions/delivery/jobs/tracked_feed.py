@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.streams.latest import ProvenStreamValue, StreamKey
+from aggregator.work.retries import RetryState, WorkState
+from aggregator.work.retry_policies import FEED_RETRY_POLICY
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.fees.gas_reserves import is_large_move, plausible_cap_wei
@@ -118,7 +119,7 @@ class TrackedFeed:
         has_stopped = value.time > self.leading.time + max(MAX_VALUE_AGE_S, 2 * value.interval_s)
         if has_stopped or value.proof.execution_number >= self.leading.proof.execution_number:
             if value.execution_id != self.leading.execution_id:
-                self.progress.turn = None
+                self.progress.forget_position()
             self.leading = value
 
     def advance(self, value: ProvenStreamValue, now: float) -> None:
@@ -217,7 +218,7 @@ class TrackedFeed:
         """
         if self.limited_at is not None and self.keys_for_reserve():
             retry_at = self.limited_at + FEED_RETRY_POLICY.initial_backoff_s
-            self.progress.next_try = min(self.progress.next_try, retry_at)
+            self.progress.retry_no_later_than(retry_at)
 
     def large_moves(self) -> list[bytes]:
         """Return the due IDs whose move the whole reserve may pay for."""

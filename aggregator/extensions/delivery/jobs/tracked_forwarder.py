@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S, TrackedFeed
-from aggregator.leader_rotation import WorkState, backoff_s
 from aggregator.streams.latest import ProvenStreamValue
+from aggregator.work.retries import WorkState, backoff_s
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
@@ -185,7 +185,7 @@ class TrackedForwarder(TrackedFeed):
             self.revert_data = b""
             self.is_expired = False
         if not self.progress.paid_failures:
-            self.progress.next_try = 0.0
+            self.progress.clear_backoff()
         self.is_due &= self.progress.state is not WorkState.DECLINED
 
     @property
@@ -226,7 +226,7 @@ class TrackedForwarder(TrackedFeed):
         """Retry once more before the calls expire, unless a retry has cost gas."""
         last_try_at = self.certified_at + self.sendable_s - LAST_TRY_MARGIN_S
         if now < last_try_at and not self.progress.paid_failures:
-            self.progress.next_try = min(self.progress.next_try, last_try_at)
+            self.progress.retry_no_later_than(last_try_at)
 
     @property
     def key_problem(self) -> str:

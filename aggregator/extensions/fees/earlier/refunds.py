@@ -10,9 +10,11 @@ from typing import Any
 
 from aggregator.extensions.fees.calls import CloseBill
 from aggregator.extensions.fees.vault_work import last_final_block
-from aggregator.leader_rotation import RetryPolicy, RetryState, retry_forever
+from aggregator.read_retries import retry_forever
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import EARLIER_VAULT_RETRY_POLICY
 from aggregator.work.ticking_streams import TickingStreams
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import Chain
@@ -27,7 +29,6 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 
-RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=300.0)
 MAX_POLL_INTERVAL_S = 600.0
 """Maximum seconds between two checks of whether an execution has ended."""
 TICKING_POLL_INTERVAL_S = 30.0
@@ -119,7 +120,7 @@ class RefundWork(Work[OpenBill]):
         """Close the bill if it is due and this node's turn has come. Otherwise, schedule the next check."""
         if item.execution in self.ticking.executions():
             item.missing_since = item.closed_by = None
-            item.progress.next_try = self.now + TICKING_POLL_INTERVAL_S
+            item.progress.retry_at(self.now + TICKING_POLL_INTERVAL_S)
             return
         bill = await item.meter.bill(item.execution)
         if bill is None:
@@ -134,10 +135,10 @@ class RefundWork(Work[OpenBill]):
         window_s = bill.rate.window_s
         left_s = ended_at + window_s - (await self.chain.head()).timestamp if ended_at else window_s / 2
         if left_s > 0:
-            item.progress.next_try = self.now + min(left_s, MAX_POLL_INTERVAL_S)
+            item.progress.retry_at(self.now + min(left_s, MAX_POLL_INTERVAL_S))
         elif not item.has_waited and (position := len(self.turns.predecessors(item.execution))):
             item.has_waited = True
-            item.progress.next_try = self.now + 2 * position * self.turns.leader_turn_s
+            item.progress.retry_at(self.now + 2 * position * self.turns.leader_turn_s)
         else:
             await self.send(CloseBill.of(item.meter.build_close_call(item.execution), item.execution))
             item.progress.mark_done(self.now)
@@ -152,12 +153,12 @@ class RefundWork(Work[OpenBill]):
         if await last_final_block(self.chain) >= item.closed_by:
             del self.bills[item.execution]
         else:
-            item.progress.next_try = self.now + min(bill.rate.window_s / 2, MAX_POLL_INTERVAL_S)
+            item.progress.retry_at(self.now + min(bill.rate.window_s / 2, MAX_POLL_INTERVAL_S))
 
     def _wait_for_missing(self, item: OpenBill) -> None:
         if item.missing_since is None:
             item.missing_since = self.now
-        item.progress.next_try = self.now + MISSING_POLL_INTERVAL_S
+        item.progress.retry_at(self.now + MISSING_POLL_INTERVAL_S)
         if self.now - item.missing_since >= FORGET_MISSING_S:
             del self.bills[item.execution]
 
@@ -206,5 +207,7 @@ class RefundWork(Work[OpenBill]):
         self._bills_searched_to = last
 
     def _watch(self, execution: ExecutionId, meter: Meter) -> None:
-        self.bills.setdefault(execution, OpenBill(execution, meter, RetryState(self.now, RETRY_POLICY)))
+        self.bills.setdefault(
+            execution, OpenBill(execution, meter, RetryState(self.now, EARLIER_VAULT_RETRY_POLICY))
+        )
         self.wakeup.set()

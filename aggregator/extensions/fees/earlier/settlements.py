@@ -14,12 +14,13 @@ from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.extensions.fees.calls import CorrectPeriod, SettlePeriod
 from aggregator.extensions.fees.earlier.paid_stream import PaidStream
-from aggregator.extensions.fees.earlier.refunds import REREAD_BLOCKS, RETRY_POLICY, RefundWork
+from aggregator.extensions.fees.earlier.refunds import REREAD_BLOCKS, RefundWork
 from aggregator.extensions.fees.signers import find_tick_signers
 from aggregator.extensions.fees.vault_work import last_final_block
-from aggregator.leader_rotation import RetryState
 from aggregator.session_driver import SendCall, SessionDependencies
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import EARLIER_VAULT_RETRY_POLICY
 from aggregator.work.ticking_streams import TickingStreams
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.events.watcher import HeadAdvanced
@@ -95,7 +96,9 @@ class SettlementWork(Work[StreamAccount]):
         """Keep an attestation of a stream's tick."""
         account = self.accounts.get(terms.slot)
         if account is None:
-            account = StreamAccount(PaidStream(terms, self.now), RetryState(self.now, RETRY_POLICY))
+            account = StreamAccount(
+                PaidStream(terms, self.now), RetryState(self.now, EARLIER_VAULT_RETRY_POLICY)
+            )
             self.accounts[terms.slot] = account
             self.wakeup.set()
         account.stream.attendance.add_attestation(message)
@@ -124,7 +127,7 @@ class SettlementWork(Work[StreamAccount]):
         if self.now >= item.read_at:
             await self._reconcile_while_recording(item)
         wait_s = min(item.stream.schedule.interval_s / 3, MAX_VISIT_INTERVAL_S)
-        item.progress.next_try = self.now + max(wait_s, RECORD_INTERVAL_S)
+        item.progress.retry_at(self.now + max(wait_s, RECORD_INTERVAL_S))
 
     async def _reconcile_while_recording(self, item: StreamAccount) -> None:
         # Only the latest attestations are kept, so recording must go on while a transaction is pending.
@@ -138,10 +141,11 @@ class SettlementWork(Work[StreamAccount]):
         try:
             await self._reconcile(item)
         except ChainError as error:
+            # The backoff delays only the reads. The visits go on, because they record signatures.
             before = item.progress.next_try
             self.schedule_retry(item, error)
             item.read_at = item.progress.next_try
-            item.progress.next_try = before
+            item.progress.retry_at(before)
 
     # ── Signatures ────────────────────────────────────────────────────────────────────────────────────────
 

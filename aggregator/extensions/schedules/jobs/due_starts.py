@@ -3,7 +3,8 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, RetryState, WorkState
+from aggregator.work.retries import RetryState, WorkState
+from aggregator.work.retry_policies import SCHEDULE_RETRY_POLICY
 from hourglass.extensions.schedules.contracts.port import (
     EventScan,
     EventSchedule,
@@ -139,8 +140,8 @@ class DueStarts:
         start = self.track_event(occurrence, now)
         if start.is_started:
             start.may_restart = True
-            start.progress.rechecks = 0
-            start.progress.next_try = now
+            start.progress.forget_rechecks()
+            start.progress.retry_now(now)
 
     def retain_schedules(self, schedules: Collection[Address]) -> None:
         """Stop tracking the schedules that are not in `schedules`. Starts that are already in progress are kept."""

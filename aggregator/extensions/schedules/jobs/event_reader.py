@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from aggregator.extensions.schedules.jobs.due_starts import DueStarts
-from aggregator.leader_rotation import retry_forever
+from aggregator.read_retries import retry_forever
 from hourglass.chain.block_time import SETTLED_SPAN, BlockSpan
 from hourglass.extensions.schedules.contracts.port import (
     EventScan,

@@ -11,7 +11,7 @@ from itertools import count
 
 import structlog
 
-from aggregator.leader_rotation import FIRST_DELAY_S, backoff_s
+from aggregator.work.retries import FIRST_DELAY_S, backoff_s
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain

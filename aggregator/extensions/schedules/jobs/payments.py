@@ -12,9 +12,10 @@ from typing import Any
 
 import structlog
 
-from aggregator.leader_rotation import PAYMENT_RETRY_POLICY, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import PAYMENT_RETRY_POLICY
 from hourglass.chain.calls import Receipt
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.port import (

@@ -16,7 +16,6 @@ import structlog
 from aggregator.extension import TrustCheck
 from aggregator.extensions.schedules.jobs.forecasts import CoveredStream, RenewalFunds
 from aggregator.extensions.schedules.jobs.lost_quorum import find_lacking_operators, restores_quorum
-from aggregator.leader_rotation import TOP_UP_POLL_S, RetryPolicy, RetryState
 from aggregator.session_driver import SendCall, SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.streams.latest import StreamKey
@@ -24,6 +23,8 @@ from aggregator.streams.tables import CHECK_INTERVAL_S, StreamTables
 from aggregator.supervision import supervise
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
+from aggregator.work.retries import RetryState
+from aggregator.work.retry_policies import RENEWAL_RETRY_POLICY
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
@@ -53,7 +54,6 @@ MEMBERS_POLL_S = 60.0
 """Seconds between two reads of an operator set's latest members, while it has a watcher or a stalled stream."""
 SPONSOR_POLL_S = 30.0
 """Seconds between two checks that the creator still authorizes an execution, while its stream has a rejected table."""
-RETRY_POLICY = RetryPolicy(initial_backoff_s=5.0, max_backoff_s=60.0, max_local_backoff_s=30.0)
 REVERT_BACKOFF_S = 600.0
 """The pause after a renewal has reverted on-chain, which a creator can cause in order to waste the node's gas."""
 
@@ -188,7 +188,7 @@ class RenewalWork(Work[DueRenewal]):
                 await self._check_actions(executions)
                 table = await self._find_better_table(stream, executions)
                 if table := table or await self._find_table_with_quorum(stream, executions):
-                    fresh = DueRenewal(stream, table, executions, RetryState(self.now, RETRY_POLICY))
+                    fresh = DueRenewal(stream, table, executions, RetryState(self.now, RENEWAL_RETRY_POLICY))
                     due[stream, table] = item = self.due.get((stream, table), fresh)
                     item.executions = executions
             self._extend_turns(due)
@@ -211,7 +211,7 @@ class RenewalWork(Work[DueRenewal]):
         }
         for item in due.values():
             if item.stream.creator in served:
-                item.progress.since = self.now
+                item.progress.restart_turns(self.now)
 
     async def _drop_revoked(self, streams: dict[Stream, list[_Running]]) -> dict[Stream, list[_Running]]:
         """Leave out the executions that the creator no longer authorizes, in streams that have a rejected table."""
@@ -412,7 +412,7 @@ class RenewalWork(Work[DueRenewal]):
                 self.log_event(item, "a stream cannot be renewed", ready.reason, ready.detail, is_bad=True)
             item.progress.record_rejection(self.now, ready.detail)
             if ready.reason is Reason.BALANCE_SPENT:
-                item.progress.next_try = min(item.progress.next_try, self.now + TOP_UP_POLL_S)
+                item.progress.poll_for_top_up(self.now)
             return
         if self.stopping.is_set():
             return

@@ -128,9 +128,7 @@ class StartBudget:
         """Return True if a start that passed its simulation must wait, and set the time of its next try."""
         is_held = self._is_held[start.occurrence] = not await self._fits(start)
         if is_held:
-            start.progress.next_try = loop_time() + self._hold_s
-            # An earlier rejection would otherwise be reported as a failed transaction.
-            start.progress.error = ""
+            start.progress.hold_until(loop_time() + self._hold_s)
         return is_held
 
     @property

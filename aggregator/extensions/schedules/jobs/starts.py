@@ -24,15 +24,13 @@ from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, Pay
 from aggregator.extensions.schedules.jobs.pending_actions import DELIVERY_POLL_S, PendingActions
 from aggregator.extensions.schedules.jobs.start_budget import StartBudget
 from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
-from aggregator.leader_rotation import (
-    MAX_RECHECK_INTERVAL_S,
-    SCHEDULE_RETRY_POLICY,
-    AddressBackoff,
-    retry_forever,
-)
+from aggregator.read_retries import retry_forever
 from aggregator.session_driver import SendCall
 from aggregator.supervision import supervise
+from aggregator.work.address_backoff import AddressBackoff
 from aggregator.work.base import Work
+from aggregator.work.retries import MAX_RECHECK_INTERVAL_S
+from aggregator.work.retry_policies import SCHEDULE_RETRY_POLICY
 from hourglass.chain.block_time import require_block
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.executions.authorization import Authorization
@@ -257,7 +255,7 @@ class StartWork(Work[DueStart]):
                 self._unpaid_backoff.clear(schedule)
                 for start in self.starts.by_schedule.get(schedule, {}).values():
                     if not start.is_started:
-                        start.progress.next_try = min(start.progress.next_try, self.now)
+                        start.progress.retry_no_later_than(self.now)
                 self.wakeup.set()
 
     async def _list_schedules(self, what: str, for_events: bool) -> tuple[ScheduleOverview, ...]:
@@ -449,8 +447,8 @@ class StartWork(Work[DueStart]):
             self._obstacles.pop(schedule, None)
             if occurrence.event is None and self.actions and await self.actions.delays_start(schedule):
                 # The turns begin again, or all aggregators would send the start once the delivery lands.
-                start.progress.since = self.now
-                start.progress.next_try = self.now + DELIVERY_POLL_S
+                start.progress.restart_turns(self.now)
+                start.progress.retry_at(self.now + DELIVERY_POLL_S)
                 return
             if await self._budget.holds(start) or self.stopping.is_set():
                 return
@@ -477,7 +475,7 @@ class StartWork(Work[DueStart]):
         self._revert_backoff.record_success(self._backoff_key(schedule))
         if self._may_reimburse_late(schedule):
             self.payments.record_start(schedule, receipt)
-        start.progress.rechecks = 0
+        start.progress.forget_rechecks()
         self._mark_started(start, may_restart=occurrence.event is not None)
         log.info("started by schedule", gas_used=receipt.gas_used, **self.log_fields(start))
 
@@ -525,9 +523,8 @@ class StartWork(Work[DueStart]):
             self.abandoned += is_lost and not self.is_unsponsored(start)
             self._mark_started(start, refusal.may_restart)
             if refusal.check_in_s is not None:
-                start.progress.next_try = self.now + min(
-                    max(refusal.check_in_s, MIN_RECHECK_S), MAX_RECHECK_INTERVAL_S
-                )
+                wait_s = min(max(refusal.check_in_s, MIN_RECHECK_S), MAX_RECHECK_INTERVAL_S)
+                start.progress.retry_at(self.now + wait_s)
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
         self._obstacles[occurrence.schedule] = refusal

@@ -21,8 +21,9 @@ from aggregator.extensions.tables.refresh_rule import (
     poll_interval_s,
 )
 from aggregator.extensions.tables.refreshes import POLLS_PER_SURVEY, RefreshWork
-from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.tables.outlook import TableNeed, TableOutlook
+from aggregator.timing import TimingConfig
 from hourglass.certificate.table_rule import TRANSPORT_GRACE_S, Remedy, TableFacts, TableLimits, judge_table
 from hourglass.chain.calls import CallContract
 from hourglass.chain.gas_limits import GAS_CAP

@@ -14,14 +14,11 @@ from aggregator.console import delivery_notes
 from aggregator.event_dispatcher import EventDispatcher
 from aggregator.extensions.delivery.extension import describe_deliveries
 from aggregator.extensions.delivery.jobs import pending_results
-from aggregator.extensions.delivery.jobs.deliveries import SAME_BLOCK_BACKOFF_S, DeliveryWork
-from aggregator.leader_rotation import (
-    MAX_UNSPONSORED_REVERTS,
-    TOP_UP_POLL_S,
-    LeaderRotation,
-    TimingConfig,
-    WorkState,
-)
+from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
+from aggregator.extensions.delivery.jobs.retry_policy import MAX_UNSPONSORED_REVERTS, SAME_BLOCK_BACKOFF_S
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.timing import TimingConfig
+from aggregator.work.retries import TOP_UP_POLL_S, WorkState
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block

@@ -14,8 +14,9 @@ from support.chain.forwarders import prove_tick
 
 from aggregator.extensions.delivery.extension import describe_feeds
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
-from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
+from aggregator.timing import TimingConfig
 from hourglass import Call, Consumer
 from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS

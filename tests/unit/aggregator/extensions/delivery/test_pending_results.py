@@ -11,7 +11,7 @@ from aggregator.extensions.delivery.jobs.pending_results import (
     PendingDeliveries,
     PendingDelivery,
 )
-from aggregator.leader_rotation import WorkState
+from aggregator.work.retries import WorkState
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.execution.events import (

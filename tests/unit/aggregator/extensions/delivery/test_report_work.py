@@ -15,8 +15,9 @@ from aggregator.extensions.delivery.jobs.reports import (
     ReportWork,
 )
 from aggregator.extensions.delivery.metrics import remote_delivery_metric_families
-from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
 from aggregator.report_signatures import CertifiedReport
+from aggregator.timing import TimingConfig
 from hourglass.certificate.certificates import EcdsaCertificate
 from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S

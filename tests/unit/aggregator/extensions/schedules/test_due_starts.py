@@ -1,7 +1,8 @@
 """What schedules have due is neither lost nor kept for ever."""
 
 from aggregator.extensions.schedules.jobs.due_starts import MAX_RECHECKED_STARTS, DueStart, DueStarts
-from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, RetryState, WorkState
+from aggregator.work.retries import RetryState, WorkState
+from aggregator.work.retry_policies import SCHEDULE_RETRY_POLICY
 from hourglass.extensions.schedules.contracts.port import EventScan, EventSchedule, Occurrence
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.starting_event import StartingEvent

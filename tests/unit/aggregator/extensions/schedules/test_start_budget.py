@@ -7,7 +7,8 @@ from support.waiting import on_virtual_time
 
 from aggregator.extensions.schedules.jobs.due_starts import DueStarts
 from aggregator.extensions.schedules.jobs.start_budget import StartBudget
-from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.timing import TimingConfig
 from hourglass import Workflow
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import Terms
@@ -142,7 +143,7 @@ async def test_held_starts_follow_once_another_aggregators_starts_are_mined_and_
 async def test_events_in_a_long_backoff_hold_no_later_event():
     burst = Burst([overview(sponsor=TIGHT)])
     for start in burst.due[:28]:
-        start.progress.next_try = loop_time() + 300
+        start.progress.retry_at(loop_time() + 300)
     assert await burst.send([28, 29]) == [28, 29]
 
 

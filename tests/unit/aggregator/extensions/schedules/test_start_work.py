@@ -15,7 +15,8 @@ from support.waiting import on_virtual_time
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed
 from aggregator.extensions.schedules.metrics import schedule_metric_families
-from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.timing import TimingConfig
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.executions.authorization import PLACEHOLDER_RESULT, Authorization, UnauthorizedUpstream
