@@ -108,7 +108,7 @@ class ChainTimeAdvanced:
 
 
 @dataclass(frozen=True, slots=True)
-class ResultDelivered:
+class DeliveryConfirmed:
     """An event: a consumer contract has received a result of this execution.
 
     The phase may have a condition that waits for this delivery.
@@ -164,7 +164,7 @@ Event = (
     | TicksVerified
     | ProposalSigned
     | ChainTimeAdvanced
-    | ResultDelivered
+    | DeliveryConfirmed
     | ProofCostRead
     | SubmissionFailed
     | SubmissionMined

@@ -33,6 +33,7 @@ from aggregator.attempt.events import (
     ChainTimeAdvanced,
     ConflictProven,
     Decision,
+    DeliveryConfirmed,
     Effect,
     Effects,
     Event,
@@ -43,7 +44,6 @@ from aggregator.attempt.events import (
     PublishRequest,
     RecordProblem,
     RefusalReceived,
-    ResultDelivered,
     SessionOpened,
     SubmissionFailed,
     SubmissionMined,
@@ -319,7 +319,7 @@ class PhaseSession:
                 self._adopt_ticks(event, now)
             case ConflictProven(operator, tick):
                 self._on_conflict(operator, tick)
-            case ResultDelivered():
+            case DeliveryConfirmed():
                 for collection in self.collections.values():
                     collection.timers.request_now(now)
             case ProofCostRead():

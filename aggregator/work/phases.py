@@ -16,7 +16,7 @@ from typing import Any
 import structlog
 
 from aggregator.admission.control import NOTICE_S, RECENTLY_SHED_S
-from aggregator.attempt.events import ConflictProven, ResultDelivered, SessionOpened
+from aggregator.attempt.events import ConflictProven, DeliveryConfirmed, SessionOpened
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
@@ -527,7 +527,7 @@ class PhaseWork(Work[OpenAttempt]):
         """Handle the delivery of a result. Phases that wait for a delivery resend their requests immediately."""
         for slot, driver in self.drivers.items():
             if slot.execution_id == execution_id and driver.session.terms.awaits_delivery:
-                driver.put(ResultDelivered())
+                driver.put(DeliveryConfirmed())
 
     def given_up_phases(self, execution_id: ExecutionId) -> set[int]:
         """Return the execution's phases in which this node saw `PermanentError` prevent a quorum."""

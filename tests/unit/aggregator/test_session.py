@@ -16,12 +16,12 @@ from aggregator.attempt.events import (
     CertificateVerified,
     Certify,
     ChainTimeAdvanced,
+    DeliveryConfirmed,
     ObservationReceived,
     ProposalSigned,
     PublishRequest,
     RecordProblem,
     RefusalReceived,
-    ResultDelivered,
     SessionOpened,
     SignProposal,
     SubmissionFailed,
@@ -297,7 +297,7 @@ def test_a_phase_that_waits_for_a_delivery_is_asked_for_at_once_when_a_result_ar
     made = session(PhaseType.CONDITIONAL, pace=pace, trigger_condition=encode(delivered(0)))
     assert made.terms.awaits_delivery
     assert not of(PublishRequest, made.receive(TimerFired(), 1.0))
-    assert of(PublishRequest, made.receive(ResultDelivered(), 1.0))
+    assert of(PublishRequest, made.receive(DeliveryConfirmed(), 1.0))
     moments = [step / 2 for step in range(3, 18)]
     asked = [now for now in moments if of(PublishRequest, made.receive(TimerFired(), now))]
     assert asked == [1.5, 2.5, 4.5, 6.5, 8.5], "soon again, then as seldom as before"
