@@ -149,6 +149,7 @@ nav:
       - guarantees.md
       - limitations.md
       - audit.md
+      - attacks.md
   - Reference:
       - Workflows:
           - Python API: reference/python.md
