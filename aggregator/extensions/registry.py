@@ -4,8 +4,9 @@ from collections.abc import Sequence
 from functools import partial
 
 from aggregator.extension import ExtensionFactory, NodeCore
-from aggregator.extensions.delivery.extension import DeliveryExtension, DeliveryPayers, DestinationChain
+from aggregator.extensions.delivery.extension import DeliveryExtension, DestinationChain
 from aggregator.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
+from aggregator.extensions.delivery.sponsorship import DeliveryPayers
 from aggregator.extensions.fees.extension import FeesExtension
 from aggregator.extensions.fees.metrics import METRICS as FEE_METRICS
 from aggregator.extensions.fees.record_store import RecordStore

@@ -13,7 +13,8 @@ from integration.test_shipped_settings import ETHER, NAME, Feed, Service, launch
 from support.chain.shared_chain import evm
 
 from aggregator.config import AggregatorConfig
-from aggregator.extensions.delivery.jobs.stream_feeds import HaltFunds, StreamFeedWork
+from aggregator.extensions.delivery.jobs.halt_funds import HaltFunds
+from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.extensions.delivery.metrics import feed_metric_families
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue

@@ -6,7 +6,7 @@ from hashlib import sha256
 
 from outages import actions
 
-from aggregator.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S
+from aggregator.extensions.delivery.jobs.tracked_feed import FEED_REFRESH_INTERVAL_S
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.encoding.codec import load_contract

@@ -48,7 +48,7 @@ def feed_limits_that_no_node_reads():
     unread = AsyncMock(return_value=TableLimits())
     with (
         patch("hourglass.operations.feeds.stream_feeds.choose_limits", choose),
-        patch("aggregator.extensions.delivery.jobs.stream_feeds.read_table_limits", unread),
+        patch("aggregator.extensions.delivery.jobs.feed_client.read_table_limits", unread),
     ):
         yield
 

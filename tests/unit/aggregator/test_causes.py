@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aggregator.extensions.delivery.extension import classify_delivery_sponsor
+from aggregator.extensions.delivery.sponsorship import classify_delivery_sponsor
 from aggregator.extensions.schedules.extension import classify_start_sponsor
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.sending.sponsorship import SponsorshipResolver

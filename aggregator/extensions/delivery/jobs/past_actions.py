@@ -9,7 +9,7 @@ from functools import partial
 from itertools import pairwise, takewhile
 from typing import NamedTuple
 
-from aggregator.extensions.delivery.jobs.tracked_forwarder import MAX_CYCLE, CallRecord, Check
+from aggregator.extensions.delivery.jobs.call_record import MAX_CYCLE, CallRecord, Check
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, require_block
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import Chain, ChainLog

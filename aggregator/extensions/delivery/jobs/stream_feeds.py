@@ -7,8 +7,8 @@ many due keys as fit in the gas limit.
 A value beyond a guarded feed's bounds is sent once, which halts the feed. The next update is the first value that the
 bounds allow.
 
-The forwarder of a `watch` is served like a feed, which is due while the latest tick has calls. Calls that revert in a
-simulation are not sent, and are retried until they expire.
+The job also sends the calls of a `watch` to its forwarder, because one gas deposit pays for both. All that differs for
+a forwarder is in `tracked_forwarder.py` and `forwarder_client.py`.
 
 A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
 deposit reimburses it, or if the node's `feeds_of` allowlist has the creator. It waits for the deposit's interval to
@@ -16,105 +16,58 @@ end, and uses the interval's second call only for a halt or for a key that anoth
 deposit's limits keep out a large move, a halt or the end of a halt, the feed's reserve pays for that update at once.
 """
 
-import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 import structlog
 
-from aggregator.extensions.delivery.jobs.past_actions import restore_record
+from aggregator.extensions.delivery.jobs.feed_client import FeedClient
+from aggregator.extensions.delivery.jobs.forwarder_client import ForwarderClient
+from aggregator.extensions.delivery.jobs.halt_funds import HaltFunds
 from aggregator.extensions.delivery.jobs.tracked_feed import (
-    MAX_VALUE_AGE_S,
     Decline,
     TrackedFeed,
-    chosen_proof,
 )
 from aggregator.extensions.delivery.jobs.tracked_forwarder import TrackedForwarder
 from aggregator.session_driver import SendCall
 from aggregator.streams.latest import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.streams.tables import FeedTerms, StreamTables
 from aggregator.work.base import Work
-from aggregator.work.retries import RetryState, WorkState
+from aggregator.work.retries import RetryState
 from aggregator.work.retry_policies import FEED_RETRY_POLICY
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.chain.calls import CallContract, FeeQuote
-from hourglass.chain.encoding.codec import ERROR_SELECTOR
-from hourglass.chain.endpoints.shared_reads import CachedRead
+from hourglass.chain.calls import CallContract
 from hourglass.chain.events.watcher import HeadAdvanced
-from hourglass.chain.fees.gas_deposits import GasAccount, build_call
-from hourglass.chain.fees.gas_reserves import HALT_GAS, plausible_cap_wei, spike_base_fee_wei
+from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.pricing import refunded_tip
-from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS, TransactionSender
+from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.consumer_errors import CALL_REVERTED
-from hourglass.extensions.delivery.contracts.forwarder import (
-    STREAM_FORWARDER,
-    name_earlier_forwarder,
-    read_forwarder,
-    update_gas_limit,
-)
-from hourglass.extensions.delivery.contracts.gas_needs import GasDiagnoses, explain_action_gas
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.gas_needs import GasDiagnoses
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import (
-    FORWARDING_GAS,
     GasReservations,
     Offer,
-    ReimbursedAction,
-    ReimbursedFeedUpdate,
     Reimbursements,
-    UrgentFeedUpdate,
 )
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.stream_feed import (
-    SINGLE,
-    FeedPrices,
     build_update_call,
-    fit_update,
     is_admitted,
-    omit_stored_proofs,
     prices_in,
-    read_bound,
-    read_prices,
-    read_table_limits,
-    reader_at_head,
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.streams.actions import decode_action
-from hourglass.workflow.streams.feed_updates import NO_PRICE, TimedPrice
-from hourglass.workflow.streams.latest import StreamFormat
 
-FEED_REFRESH_INTERVAL_S = 60.0
-"""Interval at which a feed is read again, because another account or a reorg may have changed its value."""
 NODE_LIMIT_REASONS = frozenset(
     (*SPENDING_LIMIT_REASONS, Reason.INSUFFICIENT_FUNDS, Reason.FEE_TOO_LOW, Reason.FEE_CAPPED)
 )
 """The errors by which this node's own limits keep out a transaction. An urgent or a smaller one may still pass."""
-BALANCE_TTL_S = 300.0
-RESTORE_TIMEOUT_S = 5.0
-"""The longest that reading a forwarder's past actions may delay its first call after a restart."""
 
 log = structlog.get_logger(__name__)
-
-
-class HaltFunds:
-    """The balance and spending limits of an aggregator's account on one chain, checked before a gas spike."""
-
-    def __init__(self, sender: TransactionSender) -> None:
-        self._sender = sender
-        self._balance = CachedRead(lambda: sender.chain.balance(sender.account.address), BALANCE_TTL_S)
-
-    async def suffice(self, sponsor: Address, deposit: GasAccount) -> bool:
-        """Return True if the account could send a halt that this deposit would reimburse. Raises ChainError."""
-        base_fee = spike_base_fee_wei(plausible_cap_wei(self._sender.chain.chain_id, deposit.max_gas_price))
-        quote = FeeQuote(base_fee, refunded_tip(base_fee))
-        return self._sender.spending.allows_urgent(sponsor, HALT_GAS, quote, await self._balance.read())
 
 
 @dataclass(eq=False, kw_only=True)
@@ -138,34 +91,24 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
         """Record a stream's new certified value, and wake the job if an update may be due."""
-        # A keyed value has no tree if the tick's proposal never reached this node.
-        lacks_tree = value.proof.signed.format is StreamFormat.KEYED and not value.is_keyed
-        if lacks_tree or (value.rule is None and not value.sends_calls):
+        kind = TrackedForwarder if value.sends_calls else TrackedFeed
+        if not kind.can_send(value):
             return
         now = self.now
-        kind = TrackedForwarder if value.sends_calls else TrackedFeed
+        tracked = self.feeds.pop(key, None) or kind(key, value, now, RetryState(now, FEED_RETRY_POLICY))
         # Reinsert the entry, so that the cache evicts the stream that has been idle the longest.
-        tracked = self.feeds[key] = self.feeds.pop(
-            key, kind(key, value, now, RetryState(now, FEED_RETRY_POLICY))
-        )
-        tracked.advance(value, now)
-        tracked.shorten_backoff(now)
-        if tracked.can_halt_early(now):
-            tracked.is_due = True
-            tracked.paid_from = now
-            tracked.progress.restart_turns(now)
-            tracked.is_due_only_for_read = False
-        elif not tracked.is_due or tracked.is_due_only_for_read:
-            if tracked.can_wait_for_deposit(now) and tracked.needs_update:
-                tracked.is_due = True
-                tracked.progress.restart_turns(max(now, tracked.paid_from))
-                tracked.is_due_only_for_read = False
-            elif not tracked.is_due and now >= tracked.read_at + FEED_REFRESH_INTERVAL_S:
-                tracked.is_due = True
-                tracked.progress.restart_turns(now)
-                tracked.is_due_only_for_read = True
+        self.feeds[key] = tracked
+        tracked.record_value(value, now)
         if tracked.is_due:
             self.wakeup.set()
+
+    def _client(self, tracked: TrackedFeed) -> FeedClient:
+        if isinstance(tracked, TrackedForwarder):
+            inclusion_time_s = self.turns.pace.inclusion_time_s
+            return ForwarderClient(
+                self.chain, self.sender, tracked, inclusion_time_s, self._diagnoses, self.log_fields
+            )
+        return FeedClient(self.chain, self.sender, tracked)
 
     def on_value_outrun(self, key: StreamKey, value: ProvenStreamValue) -> None:
         """Record a value that will not be sent, so that the leader does not depend on the order of arrival."""
@@ -183,8 +126,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         ):
             for key, tracked in self.feeds.items():
                 if key[:2] == (logged.event.workflow_id, logged.event.phase_index):
-                    tracked.read_at = float("-inf")
-                    tracked.progress.reset(self.now)
+                    tracked.forget_read(self.now)
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Ignore new blocks. Only a new stream value can make an update due."""
@@ -209,87 +151,44 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
-        before = tracked.stored
-        awaits_leader = self._awaits_leader(tracked)
-        tracked.limited_at = None
-        tracked.expire_previous(self.now)
-        began_as_read = tracked.is_due_only_for_read
-        led_by = tracked.leading.execution_id
+        start = tracked.begin_attempt(self.now, is_backup=self._is_backup(tracked))
         declined = await self._refresh_feed(tracked)
-        tracked.is_due_only_for_read = False
-        # A new leader, or an update that became due during a regular read, has restarted the turns. Otherwise a turn
-        # that began for an update holds, because a tick can restart the turns of a halt during every read.
-        has_new_turns = began_as_read or tracked.leading.execution_id != led_by
-        has_turn = not has_new_turns or self.now >= self.earliest_start_time(tracked)
+        has_turn = not tracked.has_new_turns(start) or self.now >= self.earliest_start_time(tracked)
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
         if tracked.consumer is not None and due and not self.stopping.is_set():
-            if awaits_leader:
-                await self._fit(tracked, tracked.consumer, due, None)
-            elif self._should_update(tracked, before, has_turn=has_turn):
+            if start.awaits_leader:
+                await self._client(tracked).fit(tracked.consumer, due, None)
+            elif not self._is_backup(tracked) or (has_turn and tracked.is_left_undone(start.stored)):
                 declined = await self._update_feed(tracked, tracked.consumer)
             elif tracked.keys_for_reserve():
-                tracked.paid_from = self.now
-        if self.funds is not None and tracked.offer.account is not None and tracked.offer.reserve.size:
-            tracked.can_afford_halt = await self.funds.suffice(tracked.value.creator, tracked.offer.account)
-        tracked.declined = declined
-        tracked.revert_data = tracked.revert_data if tracked.is_expired else b""
+                tracked.stop_waiting_for_deposit(self.now)
+        await self._check_halt_funds(tracked)
         if declined and declined.detail != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined.detail, **self.log_fields(tracked))
-        tracked.progress.reset(max(self.now, tracked.paid_from))
-        # The remaining keys follow as soon as the deposit pays, because the next tick may be far off.
-        span_s = max(MAX_VALUE_AGE_S, tracked.value.interval_s if tracked.value.sends_calls else 0)
-        tracked.is_due = (
-            not declined
-            and tracked.can_wait_for_deposit(self.now)
-            and self.earliest_start_time(tracked) < tracked.certified_at + span_s
-            and bool(tracked.sendable_keys())
-        )
-        if declined:
-            tracked.progress.mark_terminal(WorkState.DECLINED, declined.detail)
-            # A gas spike or an empty deposit may end long before the next tick.
-            if tracked.value.sends_calls and tracked.sendable_keys():
-                tracked.is_due = True
-                tracked.progress.restart_turns(self.now + FEED_REFRESH_INTERVAL_S)
-        if tracked.is_served_by_others:
-            tracked.served_at = self.now
-        is_stuck = tracked.is_unpaid and not tracked.is_served_by_others
-        tracked.unpaid_since = min(tracked.unpaid_since, self.now) if is_stuck else float("inf")
+        tracked.finish_attempt(declined, self.now)
+        tracked.plan_next_attempt(self.earliest_start_time(tracked), self.now)
 
     def schedule_retry(self, tracked: TrackedFeed, error: ChainError) -> None:
         """Schedule a retry, which comes soon if this node's limits have kept out an urgent update."""
         tracked.record_failure(error)
         super().schedule_retry(tracked, error)
         if error.reason in NODE_LIMIT_REASONS:
-            # The limits are checked after a successful simulation.
-            tracked.limited_at = self.now
-            tracked.revert_data = b""
+            tracked.record_node_limit(self.now)
         tracked.shorten_backoff(self.now)
 
-    def _awaits_leader(self, tracked: TrackedFeed) -> bool:
-        """Return True for a backup whose last attempt reverted or met a limit, and which therefore only simulates.
+    def _is_backup(self, tracked: TrackedFeed) -> bool:
+        return bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
 
-        The leader has probably met the same revert or gas price, so its turn begins again.
-        """
-        has_failed = tracked.progress.state is WorkState.FAILING or tracked.limited_at is not None
-        is_backup = bool(self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]))
-        return tracked.value.sends_calls and has_failed and is_backup
+    def _is_allowlisted(self, tracked: TrackedFeed) -> bool:
+        return tracked.value.creator in self.creators
 
-    def _should_update(
-        self, tracked: TrackedFeed, before: Mapping[bytes, TimedPrice] | None, *, has_turn: bool
-    ) -> bool:
-        """Return True if this node is the leader, or if no other aggregator has updated the feed since `before`.
+    async def _check_halt_funds(self, tracked: TrackedFeed) -> None:
+        deposit = tracked.offer.account
+        if self.funds is not None and deposit is not None and tracked.offer.reserve.size:
+            tracked.record_halt_funds(are_sufficient=await self.funds.suffice(tracked.value.creator, deposit))
 
-        Every aggregator starts with the oldest due key. Changes of other keys may come from readers, so they must not
-        keep a backup from taking over. Neither must a key that was not read before, whose price only seems new.
-        """
-        if not self.turns.predecessors(tracked.leading.execution_id, tracked.key[1]):
-            return True
-        if not has_turn or before is None or tracked.stored is None:
-            return False
-        due = (id for id in tracked.due_keys(before) if id in before and id not in tracked.out_of_bounds)
-        oldest = next(due, None)
-        return oldest is not None and tracked.stored.get(oldest, NO_PRICE) == before[oldest]
+    # ── Reading ───────────────────────────────────────────────────────────────────────────────────────
 
     async def _refresh_feed(self, tracked: TrackedFeed) -> Decline | None:
         """Read the feed's current state from the chain.
@@ -298,35 +197,37 @@ class StreamFeedWork(Work[TrackedFeed]):
         """
         workflow_id, phase_index, payload_hash = tracked.key
         last_consumer = tracked.consumer
-        tracked.consumer = await self.consumer_of(workflow_id, phase_index)
-        known = None
-        declined = None
-        if await self._has_successor(tracked):
-            declined = Decline("A later version of the workflow updates this feed.")
-        elif tracked.consumer is not None:
-            tracked.offer = await self.reimbursements.offer(
-                tracked.value.creator, tracked.consumer.account, is_feed=True
-            )
-            if tracked.value.creator not in self.creators:
-                tracked.paid_from = self.now + tracked.offer.wait_s
-                # A funded feed is read even while its deposit refuses, because the reserve may have to pay. Even if
-                # the deposit pays only other relayers, a due update that none of them sends must raise an alert.
-                if not tracked.offer.is_covered:
-                    declined = _decline_unpaid(tracked, tracked.offer.refusal)
-        if tracked.consumer is not None and not declined:
-            found = await self._read_prices(tracked, tracked.consumer.account)
-            if found.payload_hash == payload_hash:
-                # Only the offered keys were read. The others would seem due when they return.
-                earlier = tracked.stored if tracked.consumer == last_consumer else None
-                known = replace(found, stored={**(earlier or {}), **found.stored})
-            else:
+        feed = await self.consumer_of(workflow_id, phase_index)
+        tracked.record_consumer(feed)
+        declined = None if feed is None else await self._find_reason_to_decline(tracked, feed)
+        prices = None
+        if feed is not None and declined is None:
+            prices = await self._client(tracked).read(feed.account)
+            if prices.payload_hash != payload_hash:
                 declined = Decline("The feed accepts only values from executions with a different payload.")
-        tracked.found, tracked.read_at = known, self.now
-        only_watches = tracked.offer.pays_only_others and tracked.value.creator not in self.creators
-        is_updated = known is not None and not only_watches
+                prices = None
+        tracked.finish_read(prices, self.now, is_same_contract=feed == last_consumer)
+        self._publish_terms(tracked)
+        return declined
+
+    async def _find_reason_to_decline(self, tracked: TrackedFeed, feed: Consumer) -> Decline | None:
+        """Return the reason not even to read the feed, if there is one. Records the terms of the gas deposit."""
+        if await self._has_successor(tracked):
+            return Decline("A later version of the workflow updates this feed.")
+        offer = await self.reimbursements.offer(tracked.value.creator, feed.account, is_feed=True)
+        tracked.record_offer(offer, self.now, is_allowlisted=self._is_allowlisted(tracked))
+        # A funded feed is read even while its deposit refuses, because the reserve may have to pay. Even if the
+        # deposit pays only other relayers, a due update that none of them sends must raise an alert.
+        if self._is_allowlisted(tracked) or offer.is_covered:
+            return None
+        return _decline_unpaid(tracked, offer.refusal)
+
+    def _publish_terms(self, tracked: TrackedFeed) -> None:
+        """Record which operator tables the feed accepts, if this node updates the feed."""
+        only_watches = tracked.offer.pays_only_others and not self._is_allowlisted(tracked)
+        is_updated = tracked.on_chain is not None and not only_watches
         terms = FeedTerms(tracked.limits, partial(self._admits, tracked)) if is_updated else None
         self.tables.set_feed(tracked.key, self.chain.chain_id, terms)
-        return declined
 
     async def _admits(self, tracked: TrackedFeed, initiator: Address) -> bool:
         proof = replace(tracked.value.proof, initiator=initiator)
@@ -339,71 +240,24 @@ class StreamFeedWork(Work[TrackedFeed]):
         A guarded feed accepts both versions during its policy's overlap, so their prices would alternate. The policy is
         asked each time, because a pending or revoked version shows no error until one of its updates is due.
         """
-        if (feed := tracked.consumer) is None:
-            return False
         later = [
             (other.value.proof, other.consumer.account)
             for other in self.feeds.values()
             if other.consumer is not None
-            and (other.consumer.account == feed.account or _is_same_watch(other.value, tracked.value))
+            and tracked.shares_target_with(other)
             and other.value.creator == tracked.value.creator
             and other.value.proof.version > tracked.value.proof.version
-            and other.found is not None
+            and other.on_chain is not None
             and (not other.progress.error or (other.is_unpaid and other.offer.refusal))
-            and self.now <= other.certified_at + other.value.interval_s + MAX_VALUE_AGE_S
+            and other.is_running(self.now)
         ]
         if not later:
             return False
         # Only the newest counts, so that a creator cannot multiply the reads by running many versions.
-        proof, account = max(later, key=lambda each: each[0].version)
+        proof, account = max(later, key=lambda successor: successor[0].version)
         return await is_admitted(self.chain, account, proof)
 
-    async def _read_prices(self, tracked: TrackedFeed, feed: Address) -> FeedPrices:
-        """Read the feed's prices, and its bounds and limits unless they are known."""
-        if tracked.bound_of != feed and not tracked.value.sends_calls:
-            tracked.bound = await read_bound(self.chain, feed, tracked.value.is_keyed)
-        # After a failure, the guard may have resumed. The other limits are immutable.
-        if tracked.bound_of != feed or tracked.progress.error:
-            tracked.limits = await read_table_limits(self.chain, feed)
-        if isinstance(tracked, TrackedForwarder):
-            found = await self._read_forwarder(tracked, feed)
-        else:
-            found = await read_prices(self.chain, feed, tracked.prices, can_halt=tracked.bound is not None)
-        tracked.bound_of = feed
-        return found
-
-    async def _read_forwarder(self, tracked: TrackedForwarder, forwarder: Address) -> FeedPrices:
-        known = tracked.found if tracked.bound_of == forwarder else None  # The payload's hash is immutable.
-        found = await read_forwarder(self.chain, forwarder, known.payload_hash if known else None)
-        if tracked.bound_of != forwarder:
-            max_age_s = await (await reader_at_head(self.chain, forwarder, STREAM_FORWARDER))("maxAge")
-            tracked.sendable_s = max(max_age_s - self.turns.pace.inclusion_time_s, max_age_s / 2)
-            # The guide of 0.8.0 promised an action for each check, so its keepers are only reported.
-            is_earlier = await name_earlier_forwarder(self.chain, forwarder, await self.chain.head())
-            tracked.record.max_backoff_s = 0 if is_earlier else tracked.value.max_backoff_s
-        if tracked.record.lacks_history:
-            await self._restore_record(tracked, forwarder, found.stored[SINGLE].time)
-        chain_time = (await self.chain.head()).timestamp if tracked.record.latest.action else 0
-        tracked.record_read(found.stored[SINGLE].time, chain_time, self.now)
-        return found
-
-    async def _restore_record(
-        self, tracked: TrackedForwarder, forwarder: Address, acted_in_block: int
-    ) -> None:
-        """Try once to rebuild the record. Without it, a useless call is only repeated a few more times."""
-        record = tracked.record
-        definition = tracked.value.proof.signed.definition_hash
-        try:
-            async with asyncio.timeout(RESTORE_TIMEOUT_S):
-                if record.max_backoff_s > record.interval_s:
-                    mining_s = self.turns.pace.inclusion_time_s
-                    await restore_record(self.chain, forwarder, record, acted_in_block, definition, mining_s)
-        except (ChainError, TimeoutError) as error:
-            detail = str(error) or f"The reads took more than {RESTORE_TIMEOUT_S:g} s."
-            log.info(
-                "a forwarder's past actions could not be read", detail=detail, **self.log_fields(tracked)
-            )
-        record.lacks_history = False
+    # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
 
     async def _update_feed(self, tracked: TrackedFeed, feed: Consumer) -> Decline | None:
         """Send the due values at the expense of the daily limit, the reserve or this node, in that order.
@@ -411,17 +265,16 @@ class StreamFeedWork(Work[TrackedFeed]):
         Returns the reason why nobody would pay, or None if the update is mined or waits for the deposit's interval.
         """
         offer = tracked.offer
-        is_allowlisted = tracked.value.creator in self.creators
+        client = self._client(tracked)
+        is_allowlisted = self._is_allowlisted(tracked)
         refusal = offer.refusal
         unpaid = None
         node_limit = None
         if is_allowlisted or not (refusal or offer.wait_s):
-            unpaid, gas = await self._fit(
-                tracked, feed, tracked.sendable_keys(), None if is_allowlisted else offer
-            )
+            unpaid, gas = await client.fit(feed, tracked.sendable_keys(), None if is_allowlisted else offer)
             with self._reservations.reserve(tracked.value.creator, offer, gas) as left:
                 try:
-                    min_gas = gas * 64 // 63 + FORWARDING_GAS if tracked.value.sends_calls else 0
+                    min_gas = client.min_gas(gas)
                     if not (refusal := await self._send_paid(tracked, feed, unpaid, left, min_gas=min_gas)):
                         return None
                 except ChainError as error:
@@ -430,19 +283,17 @@ class StreamFeedWork(Work[TrackedFeed]):
                     node_limit = error
         if urgent := tracked.keys_for_reserve():
             if not (reserve_refusal := await self._send_from_reserve(tracked, feed, urgent)):
-                tracked.paid_from = self.now
+                tracked.stop_waiting_for_deposit(self.now)
                 return None
             refusal = f"{refusal} {reserve_refusal}".strip()
-            tracked.reserve_from = self.now + FEED_RETRY_POLICY.initial_backoff_s
+            tracked.record_reserve_refusal(self.now)
         if node_limit is not None:
             raise node_limit
         if is_allowlisted and unpaid is not None:
             await self._send(tracked, build_update_call(feed.account, unpaid), unpaid)
             return None
         if refusal:
-            # A failed simulation is retried soon, because the cause may only be that another relayer was faster.
-            wait_s = FEED_REFRESH_INTERVAL_S if offer.refusal else FEED_RETRY_POLICY.initial_backoff_s
-            tracked.paid_from = max(tracked.paid_from, self.now + wait_s)
+            tracked.record_deposit_refusal(offer, self.now)
         return _decline_unpaid(tracked, refusal)
 
     async def _send_from_reserve(self, tracked: TrackedFeed, feed: Consumer, urgent: list[bytes]) -> str:
@@ -453,7 +304,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         large = set(tracked.large_moves())
         if (offer := tracked.offer.from_reserve(len(large))).refusal:
             return offer.refusal
-        proof, _ = await self._fit(tracked, feed, urgent, offer)
+        proof, _ = await self._client(tracked).fit(feed, urgent, offer)
         while True:
             offer = tracked.offer.from_reserve(len(large.intersection(prices_in(proof))))
             try:
@@ -462,35 +313,6 @@ class StreamFeedWork(Work[TrackedFeed]):
                 if error.reason not in NODE_LIMIT_REASONS or len(proof.keyed) < 2:
                     raise
             proof = replace(proof, keyed=proof.keyed[: len(proof.keyed) // 2])
-
-    async def _fit(
-        self, tracked: TrackedFeed, feed: Consumer, due: list[bytes], offer: Offer | None
-    ) -> tuple[StreamProof, int]:
-        """Return the proof of as many due keys as fit in the feed's gas limit and the offer, and the update's gas."""
-        value, due = tracked.choose_tick(due)
-        # Certificate gas is allowed on top of `gas_limit`, because the creator cannot predict the number of
-        # non-signers.
-        certificate_gas = value.certificate_gas
-        limit = (update_gas_limit(feed.gas_limit) if value.sends_calls else feed.gas_limit) + certificate_gas
-        wanted = limit if offer is None else offer.fitting_gas(limit)
-        certificate = await omit_stored_proofs(self.chain, feed.account, value.proof.certificate)
-        proof = replace(chosen_proof(value), certificate=certificate)
-        try:
-            proof, gas = await fit_update(self.chain, self.sender, feed.account, proof, due, wanted)
-        except RevertedError as error:
-            if value.sends_calls and error.data.startswith(CALL_REVERTED):
-                run = partial(explain_action_gas, self.chain, decode_action(proof.signed.value))
-                # As a revert string, the cause reaches every reader of this node's reports, of any release.
-                if text := await self._diagnoses.explain(feed, error.data, run):
-                    error.data = ERROR_SELECTOR + encode(["string"], [text])
-            raise
-        if gas > limit:
-            detail = (
-                f"An update takes {gas:,} gas. The feed's `gas_limit` is {feed.gas_limit:,}, and its certificate may "
-                f"take {certificate_gas:,} more. Raise `gas_limit` and register the workflow again."
-            )
-            raise ChainError(Reason.CONSUMER_FAILED, detail)
-        return proof, gas
 
     async def _send_paid(
         self,
@@ -504,8 +326,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     ) -> str:
         """Send an update through the gas deposit, or return the reason why the deposit would not pay."""
         creator = tracked.value.creator
-        kind = UrgentFeedUpdate if is_urgent else ReimbursedFeedUpdate
-        kind = ReimbursedAction if tracked.value.sends_calls else kind
+        kind = self._client(tracked).reimbursed_call_type(is_urgent=is_urgent)
         function = "updateFeedFromReserve" if is_urgent else "updateFeed"
         paid = build_call(offer.deposits, function, creator, feed.account, proof.encode())
         call = kind(
@@ -558,7 +379,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         table = tracked.value.table
         error = tracked.progress.error
         verdict = table and self.tables.judge(table, self.chain.chain_id, tracked.key)
-        if not error or tracked.found is None or verdict is None or verdict.is_accepted:
+        if not error or tracked.on_chain is None or verdict is None or verdict.is_accepted:
             return error
         return f"{verdict.detail} {verdict.advice or verdict.reason.advice}"
 
@@ -567,15 +388,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         return [
             tracked
             for tracked in self.feeds.values()
-            if tracked.consumer is not None
-            and self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
+            if tracked.consumer is not None and tracked.is_running(self.now)
         ]
-
-
-def _is_same_watch(first: ProvenStreamValue, second: ProvenStreamValue) -> bool:
-    """Return True for two versions of a `watch`. Each forwarder knows only its own actions, so only one may act."""
-    names = {(each.workflow_name, each.phase_name) for each in (first, second)}
-    return first.sends_calls and second.sends_calls and len(names) == 1
 
 
 def _decline_unpaid(tracked: TrackedFeed, refusal: str) -> Decline | None:

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field, replace
 
 from aggregator.streams.latest import ProvenStreamValue, StreamKey
 from aggregator.work.retries import RetryState, WorkState
-from aggregator.work.retry_policies import FEED_RETRY_POLICY
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.fees.gas_reserves import is_large_move, plausible_cap_wei
@@ -21,11 +20,14 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     prices_in,
 )
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.streams.feed_updates import NO_PRICE, PriceBound, TimedPrice
+from hourglass.workflow.streams.latest import StreamFormat
 
 MAX_VALUE_AGE_S = 60.0
 """Maximum age, in seconds, of a certified value that the job still sends. Feed contracts reject old values."""
+FEED_REFRESH_INTERVAL_S = 60.0
+"""Interval at which a feed is read again, because another account or a reorg may have changed its value."""
 STATES = ("up to date", "due", "failing", "declined", "halted")
 
 
@@ -47,13 +49,30 @@ class Decline:
     is_unpaid: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class AttemptStart:
+    """What was known before an attempt read the feed. The read, and ticks that arrive during it, change the record."""
+
+    stored: Mapping[bytes, TimedPrice] | None
+    leading_execution: ExecutionId
+    is_only_read: bool
+    """True if no update was due, but only the regular read."""
+    awaits_leader: bool
+    """True if the attempt must only simulate."""
+
+
 @dataclass(slots=True, eq=False)
 class TrackedFeed:
-    """A stream and the state of its feed on one chain. Times are on the event loop's clock."""
+    """A stream and the state of its feed on one chain. Times are on the event loop's clock.
+
+    Only the methods change the fields. `TrackedForwarder` overrides those in which a forwarder differs.
+    """
 
     key: StreamKey
     value: ProvenStreamValue
+    """The stream's latest certified value."""
     certified_at: float
+    """The time at which this node received `value`."""
     progress: RetryState
     is_due: bool = False
     """True if an update was found to be needed, and the feed has not been read again since.
@@ -64,7 +83,7 @@ class TrackedFeed:
     is_due_only_for_read: bool = False
     """True while only the regular read is due. If an update becomes due meanwhile, the turns begin again."""
     consumer: Consumer | None = None
-    found: FeedPrices | None = None
+    on_chain: FeedPrices | None = None
     """The feed contract's state when it was last read or updated. None if this node does not update this feed."""
     bound: PriceBound | None = None
     """The bounds of the contract at `bound_of`, or None if no price can halt it."""
@@ -76,6 +95,7 @@ class TrackedFeed:
     value, even if the price has returned, so that a third party cannot submit it later.
     """
     read_at: float = float("-inf")
+    """The time of the latest complete read of the feed."""
     offer: Offer = field(default_factory=lambda: Offer("The gas deposit has not been read."))
     """The terms of the creator's gas deposit when the feed was last read."""
     paid_from: float = float("-inf")
@@ -94,10 +114,6 @@ class TrackedFeed:
     """True if another relayer sent the update that this node declined in its previous attempt."""
     unpaid_since: float = float("inf")
     """The time from which this node has declined a due update as unpaid, without another relayer sending it."""
-    revert_data: bytes = b""
-    """The error with which a forwarder rejected the latest calls in a simulation."""
-    is_expired: bool = False
-    """True if a forwarder would reject the latest tick as too old."""
     waiting: WaitingUpdate | None = None
     previous: ProvenStreamValue | None = None
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
@@ -111,6 +127,36 @@ class TrackedFeed:
     def __post_init__(self) -> None:
         self.leading = self.value
 
+    # ── Ticks and events ──────────────────────────────────────────────────────────────────────────────
+
+    @classmethod
+    def can_send(cls, value: ProvenStreamValue) -> bool:
+        """Return True if the value has a rule for updates, and all that its proof needs."""
+        return value.rule is not None and not lacks_tree(value)
+
+    def record_value(self, value: ProvenStreamValue, now: float) -> None:
+        """Record the stream's next value, and become due if the feed needs an update or its regular read."""
+        self._advance(value, now)
+        self.shorten_backoff(now)
+        if self.can_halt_early(now):
+            self.paid_from = now
+            self._become_due(now)
+        elif not self.is_due or self.is_due_only_for_read:
+            if self.can_wait_for_deposit(now) and self.needs_update:
+                self._become_due(max(now, self.paid_from))
+            elif not self.is_due and now >= self.read_at + FEED_REFRESH_INTERVAL_S:
+                self._become_due(now, is_only_read=True)
+
+    def _become_due(self, since: float, *, is_only_read: bool = False) -> None:
+        self.is_due = True
+        self.is_due_only_for_read = is_only_read
+        self.progress.restart_turns(since)
+
+    def forget_read(self, now: float) -> None:
+        """Read the feed with the next value, and drop any backoff, because the phase may have another contract."""
+        self.read_at = float("-inf")
+        self.progress.reset(now)
+
     def follow_execution(self, value: ProvenStreamValue) -> None:
         """Record that the value's execution still ticks, which can change the leader."""
         if value.execution_id == self.leading.execution_id and value.time < self.leading.time:
@@ -122,8 +168,7 @@ class TrackedFeed:
                 self.progress.forget_position()
             self.leading = value
 
-    def advance(self, value: ProvenStreamValue, now: float) -> None:
-        """Record the stream's next value."""
+    def _advance(self, value: ProvenStreamValue, now: float) -> None:
         self.follow_execution(value)
         old = self.value.proof.tree
         new = value.proof.tree
@@ -132,39 +177,192 @@ class TrackedFeed:
         self.previous_until = self.certified_at + VALUE_GRACE_S
         self.value = value
         self.certified_at = now
-        self.expire_previous(now)
+        self._expire_previous(now)
         if self.bound is not None and self.stored is not None:
             for id, latest in self.prices.items():
                 known = self.stored.get(id, NO_PRICE)
                 if known.time and self.bound.is_outlier(latest.price, known.price):
                     self.outliers[id] = latest.time
 
+    def _expire_previous(self, now: float) -> None:
+        """Forget the previous tick if it is too old to send."""
+        if now > self.previous_until:
+            self.previous = None
+
+    # ── One attempt, in the order of its steps ────────────────────────────────────────────────────────
+
+    def begin_attempt(self, now: float, *, is_backup: bool) -> AttemptStart:
+        """Begin an attempt. `is_backup` is True if another aggregator precedes this node in the rotation."""
+        # This depends on `limited_at`, which is cleared next.
+        awaits_leader = is_backup and self._yields_to_leader()
+        self.limited_at = None
+        self._expire_previous(now)
+        return AttemptStart(self.stored, self.leading.execution_id, self.is_due_only_for_read, awaits_leader)
+
+    def _yields_to_leader(self) -> bool:
+        """Return False, because a backup sees from the feed's prices whether the leader has acted."""
+        return False
+
+    def record_consumer(self, consumer: Consumer | None) -> None:
+        """Record the contract that the phase currently names on this chain."""
+        self.consumer = consumer
+
+    def record_offer(self, offer: Offer, now: float, *, is_allowlisted: bool) -> None:
+        """Record the terms of the creator's gas deposit. An allowlisted creator's updates never wait for it."""
+        self.offer = offer
+        if not is_allowlisted:
+            self.paid_from = now + offer.wait_s
+
+    def record_bound(self, bound: PriceBound | None) -> None:
+        """Record the bounds of the contract that is being read."""
+        self.bound = bound
+
+    def record_limits(self, limits: TableLimits) -> None:
+        """Record the limits for operator tables of the contract that is being read."""
+        self.limits = limits
+
+    def mark_terms_known(self, contract: Address) -> None:
+        """Record that `bound` and `limits` are those of this contract, so that they are not read again."""
+        self.bound_of = contract
+
+    def finish_read(self, prices: FeedPrices | None, now: float, *, is_same_contract: bool) -> None:
+        """Record the prices that were read, or None if this node does not update the feed."""
+        if prices is not None:
+            # Only the offered keys were read. The others would seem due when they return.
+            earlier = self.stored if is_same_contract else None
+            prices = replace(prices, stored={**(earlier or {}), **prices.stored})
+        self.on_chain = prices
+        self.read_at = now
+        self.is_due_only_for_read = False
+
+    def has_new_turns(self, start: AttemptStart) -> bool:
+        """Return True if a new leader, or an update that became due during a regular read, has restarted the turns.
+
+        Otherwise a turn that began for an update holds, because a tick can restart a halt's turns during every read.
+        """
+        return start.is_only_read or self.leading.execution_id != start.leading_execution
+
+    def take_second_call(self, due: list[bytes], now: float) -> None:
+        """Stop waiting for the deposit's interval if a halt is due, or if another relayer passed over a due key."""
+        stored = self.stored or {}
+        waiting = self.waiting
+        was_updated = waiting is not None and stored.get(waiting.id, NO_PRICE) != waiting.stored
+        self.is_served_by_others = was_updated and self.declined is not None
+        if not due:
+            self.waiting = None
+            return
+        if waiting is None or waiting.id not in due or was_updated:
+            waiting = WaitingUpdate(due[0], stored.get(due[0], NO_PRICE), self.offer.paid_at)
+            self.waiting = waiting
+        is_passed_over = waiting.paid_at != self.offer.paid_at
+        if self.offer.has_second_call and (is_passed_over or self._has_urgent(due)):
+            self.offer = replace(self.offer, wait_s=0)
+            self.paid_from = now
+
+    def is_left_undone(self, before: Mapping[bytes, TimedPrice] | None) -> bool:
+        """Return True if no other aggregator has made the update that was due when the feed held `before`.
+
+        Every aggregator starts with the oldest due key. Changes of other keys may come from readers, so they must not
+        keep a backup from taking over. Neither must a key that was not read before, whose price only seems new.
+        """
+        if before is None or self.stored is None:
+            return False
+        due = (id for id in self.due_keys(before) if id in before and id not in self.out_of_bounds)
+        oldest = next(due, None)
+        return oldest is not None and self.stored.get(oldest, NO_PRICE) == before[oldest]
+
+    def stop_waiting_for_deposit(self, now: float) -> None:
+        """Allow the next attempt at once, because the reserve pays regardless of the deposit's interval."""
+        self.paid_from = now
+
+    def record_reserve_refusal(self, now: float) -> None:
+        """Keep large moves from ending the wait for the deposit during one backoff."""
+        self.reserve_from = now + self.progress.policy.initial_backoff_s
+
+    def record_deposit_refusal(self, offer: Offer, now: float) -> None:
+        """Wait before the deposit, whose terms were `offer`, is tried again."""
+        # A failed simulation is retried soon, because the cause may only be that another relayer was faster.
+        wait_s = FEED_REFRESH_INTERVAL_S if offer.refusal else self.progress.policy.initial_backoff_s
+        self.paid_from = max(self.paid_from, now + wait_s)
+
     def record_sent(self, proof: StreamProof, block: int) -> None:
         """Record that the feed was updated with this proof, in this block."""
-        self.found = self.found and self.found.after(prices_in(proof))
+        self.on_chain = self.on_chain and self.on_chain.after(prices_in(proof))
+
+    def record_halt_funds(self, *, are_sufficient: bool) -> None:
+        """Record whether this node could advance the gas of a halt."""
+        self.can_afford_halt = are_sufficient
+
+    def finish_attempt(self, declined: Decline | None, now: float) -> None:
+        """End an attempt that raised no error, and restart the turns. Call `plan_next_attempt` next."""
+        self.declined = declined
+        self.progress.reset(max(now, self.paid_from))
+
+    def plan_next_attempt(self, turn_starts_at: float, now: float) -> None:
+        """Stay due if keys remain that can still be sent when this node's next turn starts."""
+        if self.declined is None:
+            # The remaining keys follow as soon as the deposit pays, because the next tick may be far off.
+            is_in_time = self.can_wait_for_deposit(now) and turn_starts_at < self._last_turn_at
+            self.is_due = is_in_time and bool(self.sendable_keys())
+        else:
+            self.progress.mark_terminal(WorkState.DECLINED, self.declined.detail)
+            self._plan_after_decline(now)
+        if self.is_served_by_others:
+            self.served_at = now
+        is_stuck = self.is_unpaid and not self.is_served_by_others
+        self.unpaid_since = min(self.unpaid_since, now) if is_stuck else float("inf")
+
+    @property
+    def _last_turn_at(self) -> float:
+        """The time before which a further turn must start in order to send the latest value."""
+        return self.certified_at + MAX_VALUE_AGE_S
+
+    def _plan_after_decline(self, now: float) -> None:
+        """Wait for the next value."""
+        self.is_due = False
 
     def record_failure(self, error: ChainError) -> None:
         """Do nothing, because `progress` has all that a feed's status needs."""
+
+    def record_node_limit(self, now: float) -> None:
+        """Record that this node's own limits have ended the attempt."""
+        self.limited_at = now
+
+    def shorten_backoff(self, now: float) -> None:
+        """Retry an urgent update soon after this node's limits ended an attempt.
+
+        Those limits are higher for urgent calls, and transactions in flight release their part within a block or two.
+        """
+        if self.limited_at is not None and self.keys_for_reserve():
+            retry_at = self.limited_at + self.progress.policy.initial_backoff_s
+            self.progress.retry_no_later_than(retry_at)
+
+    # ── Rules and views ───────────────────────────────────────────────────────────────────────────────
+
+    def shares_target_with(self, other: "TrackedFeed") -> bool:
+        """Return True if both streams update the same contract."""
+        if self.consumer is None or other.consumer is None:
+            return False
+        return self.consumer.account == other.consumer.account
+
+    def is_running(self, now: float) -> bool:
+        """Return True if the stream has a recent value."""
+        return now <= self.certified_at + self.value.interval_s + MAX_VALUE_AGE_S
 
     @property
     def pending_until(self) -> float:
         """The time at which the job stops trying to send the latest value."""
         return self.certified_at + MAX_VALUE_AGE_S
 
-    def expire_previous(self, now: float) -> None:
-        """Forget the previous tick if it is too old to send."""
-        if now > self.previous_until:
-            self.previous = None
-
     @property
     def stored(self) -> Mapping[bytes, TimedPrice] | None:
         """The feed's prices, or None if this node does not update this feed."""
-        return None if self.found is None else self.found.stored
+        return None if self.on_chain is None else self.on_chain.stored
 
     @property
     def out_of_bounds(self) -> frozenset[bytes]:
         """The keys whose prices would have changed nothing when the feed was last read."""
-        return frozenset() if self.found is None else self.found.out_of_bounds
+        return frozenset() if self.on_chain is None else self.on_chain.out_of_bounds
 
     @property
     def prices(self) -> dict[bytes, TimedPrice]:
@@ -188,37 +386,12 @@ class TrackedFeed:
     def _is_urgent(self, id: bytes, new: TimedPrice, known: Mapping[bytes, TimedPrice]) -> bool:
         return 0 < known.get(id, NO_PRICE).time < self.outliers.get(id, 0) <= new.time
 
-    def take_second_call(self, due: list[bytes], now: float) -> None:
-        """Stop waiting for the deposit's interval if a halt is due, or if another relayer passed over a due key."""
-        stored = self.stored or {}
-        waiting = self.waiting
-        was_updated = waiting is not None and stored.get(waiting.id, NO_PRICE) != waiting.stored
-        self.is_served_by_others = was_updated and self.declined is not None
-        if not due:
-            self.waiting = None
-            return
-        if waiting is None or waiting.id not in due or was_updated:
-            waiting = self.waiting = WaitingUpdate(due[0], stored.get(due[0], NO_PRICE), self.offer.paid_at)
-        is_passed_over = waiting.paid_at != self.offer.paid_at
-        if self.offer.has_second_call and (is_passed_over or self._has_urgent(due)):
-            self.offer = replace(self.offer, wait_s=0)
-            self.paid_from = now
-
     def can_halt_early(self, now: float) -> bool:
         """Return True if this node waits for the deposit, although its reserve or second call could pay now."""
         if self.reserve_from <= now < self.paid_from and self.offer.reserve.left and self.large_moves():
             return True
         is_waiting = self.offer.wait_s > 0 and now < self.paid_from
         return is_waiting and self.offer.has_second_call and self._has_urgent(self.sendable_keys())
-
-    def shorten_backoff(self, now: float) -> None:
-        """Retry an urgent update soon after this node's limits ended an attempt.
-
-        Those limits are higher for urgent calls, and transactions in flight release their part within a block or two.
-        """
-        if self.limited_at is not None and self.keys_for_reserve():
-            retry_at = self.limited_at + FEED_RETRY_POLICY.initial_backoff_s
-            self.progress.retry_no_later_than(retry_at)
 
     def large_moves(self) -> list[bytes]:
         """Return the due IDs whose move the whole reserve may pay for."""
@@ -230,7 +403,7 @@ class TrackedFeed:
 
     def keys_for_reserve(self) -> list[bytes]:
         """Return the IDs of the reserve's next update: the large moves, or else the other halts and their ends."""
-        changing = frozenset() if self.found is None else self.found.halting | self.found.halted
+        changing = frozenset() if self.on_chain is None else self.on_chain.halting | self.on_chain.halted
         return self.large_moves() or [id for id in self._reserved_keys() if id in changing]
 
     def _reserved_keys(self) -> list[bytes]:
@@ -244,7 +417,7 @@ class TrackedFeed:
     @property
     def needs_reserve(self) -> bool:
         """True if this node updates the feed, and the feed has positive prices that a crash should halt."""
-        return self.found is not None and self.bound is not None and not self.bound.allows_non_positive
+        return self.on_chain is not None and self.bound is not None and not self.bound.allows_non_positive
 
     @property
     def is_reserve_low(self) -> bool:
@@ -288,10 +461,10 @@ class TrackedFeed:
         """A description of the values that are halted or cannot be updated, or ""."""
         tree = self.value.proof.tree
         rule = self.value.rule
-        if rule is None or self.found is None:
+        if rule is None or self.on_chain is None:
             return ""
-        if self.found.halted:
-            return describe_halt(self._names(sorted(self.found.halted)))
+        if self.on_chain.halted:
+            return describe_halt(self._names(sorted(self.on_chain.halted)))
         beyond = [id for id in self.due_keys(self.stored) if id in self.out_of_bounds]
         if tree is None:
             return "The feed's bounds do not allow the latest value." if beyond else ""
@@ -321,11 +494,16 @@ class TrackedFeed:
         """The feed's state for status reports and metrics: one of `STATES`."""
         if self.progress.state is WorkState.DECLINED:
             return "declined"
-        if self.found is not None and self.found.halted and not self.progress.error:
+        if self.on_chain is not None and self.on_chain.halted and not self.progress.error:
             return "halted"
         if self.progress.error or self.key_problem:
             return "failing"
         return "due" if self.needs_update else "up to date"
+
+
+def lacks_tree(value: ProvenStreamValue) -> bool:
+    """Return True for a keyed value whose tick's proposal never reached this node."""
+    return value.proof.signed.format is StreamFormat.KEYED and not value.is_keyed
 
 
 def chosen_proof(value: ProvenStreamValue) -> StreamProof:

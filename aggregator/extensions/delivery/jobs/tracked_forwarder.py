@@ -1,15 +1,22 @@
-"""The state of a forwarder, for the job that updates feeds: its attempts, and the backoff of calls that change nothing.
+"""The state of the forwarder of one `watch` on one chain, and the rules in which it differs from a feed. No I/O.
 
-Every aggregator sees the ticks and the block of the latest action, so a backup waits as long as the leader. No I/O.
+A forwarder is due while the latest tick has calls. Calls that revert in a simulation are not sent, and are retried
+until they expire.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
-from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S, TrackedFeed
+from aggregator.extensions.delivery.jobs.call_record import CallRecord, Check
+from aggregator.extensions.delivery.jobs.tracked_feed import (
+    FEED_REFRESH_INTERVAL_S,
+    MAX_VALUE_AGE_S,
+    Decline,
+    TrackedFeed,
+    lacks_tree,
+)
 from aggregator.streams.latest import ProvenStreamValue
-from aggregator.work.retries import WorkState, backoff_s
+from aggregator.work.retries import WorkState
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
@@ -17,148 +24,11 @@ from hourglass.extensions.delivery.contracts.forwarder import is_due, state_afte
 from hourglass.extensions.delivery.contracts.stream_feed import SINGLE
 from hourglass.reasons import Reason
 from hourglass.records.progress import MAX_REVERT_BYTES, CallAttempts
-from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES
-from hourglass.workflow.identifiers import WORD_BYTES
-from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.actions import Action, decode_action
-from hourglass.workflow.streams.alarms import FIRST_BACKOFF_S, MAX_BACKLOG_ACTIONS
 from hourglass.workflow.streams.feed_updates import TimedPrice
 
 LAST_TRY_MARGIN_S = 10
 """The time between the last retry and the end of sending. It allows for the time that certifying the tick took."""
-MAX_CYCLE = 4
-"""The longest cycle of actions that counts as a repetition."""
-
-
-class Check(NamedTuple):
-    """A certified tick."""
-
-    time: int = 0
-    action: Action = Action()
-
-    @property
-    def work(self) -> list[object]:
-        """The calls without arguments near the tick's time, because a deadline changes even if the need does not."""
-        work: list[object] = []
-        for call in self.action.calls:
-            words = (
-                call.data[at : at + WORD_BYTES] for at in range(SELECTOR_BYTES, len(call.data), WORD_BYTES)
-            )
-            kept = (word for word in words if abs(int.from_bytes(word) - self.time) > DAY_S)
-            work.append((call.to, call.data[:SELECTOR_BYTES] + b"".join(kept)))
-        return work
-
-
-@dataclass(slots=True)
-class CallRecord:
-    """The outcomes of the calls of one version of a `watch`, in all its executions."""
-
-    interval_s: int
-    max_backoff_s: int
-    latest: Check = field(default_factory=Check)
-    missed: Check = field(default_factory=Check)
-    """The latest tick whose calls expired, or whose need passed, without an action."""
-    missed_error: bytes = b""
-    missed_needs: int = 0
-    """The number of such needs since the latest action. The first was due at `missed_since`."""
-    missed_since: int = 0
-    actions: int = 0
-    """The number of actions since the latest idle tick."""
-    is_held: bool = False
-    """True if the latest tick's calls must wait."""
-    held_s: int = 0
-    """The backoff, from the first tick that had to wait until an idle tick or an action with other calls."""
-    lacks_history: bool = True
-    """True until the record has seen an idle tick, or has been restored from the chain."""
-    _acted_in_block: int = 0
-    _acted: list[Check] = field(default_factory=list)
-    _repeats: int = 0
-    _pending: Check | None = None
-    """The first tick since the latest action or miss whose calls should act."""
-
-    def add_check(self, check: Check, error: bytes) -> None:
-        """Record the next tick, given the revert data of the previous calls. An idle tick ends the need."""
-        if not check.action:
-            self.add_miss(error)
-            self.actions = 0
-            self.held_s = 0
-            self._acted = []
-            self.lacks_history = False
-        elif self.latest.action.block >= self._acted_in_block and all(
-            each.work != self.latest.work for each in (check, *self._acted)
-        ):
-            # Other calls were due and never acted, as from `omit_failing`. The earlier needs had therefore ended.
-            self.held_s = 0
-            self._acted = []
-            self._pending = self._pending and Check(self._pending.time, check.action)
-        self.latest = check
-        self._judge_latest()
-
-    def add_miss(self, error: bytes) -> None:
-        """Record that the pending calls, if there are any, will not act."""
-        if self._pending is not None:
-            self.missed_since = self.missed_since if self.missed_needs else self._pending.time
-            self.missed_needs += 1
-            self.missed = self.latest
-            self.missed_error = error
-            self._pending = None
-
-    def set_acted_in_block(self, block: int) -> None:
-        """Record the block of the forwarder's latest action, whoever sent it. A reorg can lower it."""
-        if block == self._acted_in_block:
-            return
-        if self.missed.action.block < block:
-            self.missed = Check()
-            self.missed_error = b""
-            self.missed_needs = 0
-        # Without a pending tick, a relayer has ignored the backoff.
-        acted = self._pending or self.latest
-        if acted.action and self._acted_in_block <= acted.action.block < block:
-            self._add_action(acted)
-        self._acted_in_block = block
-        self._judge_latest()
-
-    def restore(self, latest: Sequence[Check], block: int, actions: int, has_backed_off: bool) -> None:
-        """Adopt a streak of `actions` that ends in `block`, given its latest ticks, unless an idle tick has come."""
-        if not self.lacks_history:
-            return
-        self._acted = []
-        for acted in latest:
-            self._add_action(acted)
-        # The repetitions began before the ticks that were read if these show a backoff, or have only one call.
-        if has_backed_off or self._repeats == len(latest):
-            self._repeats = actions
-        self.actions = actions
-        self._acted_in_block = block
-        self._judge_latest()
-
-    def wait_s(self, repeats: int) -> int:
-        """Return the seconds between the last of this many equal actions and the next, or 0 without a backoff."""
-        # As for an alarm, the first few repetitions may be the batches of a backlog.
-        if repeats < MAX_BACKLOG_ACTIONS:
-            return 0
-        wait_s = int(backoff_s(repeats - MAX_BACKLOG_ACTIONS + 1, 2 * FIRST_BACKOFF_S, self.max_backoff_s))
-        return wait_s if wait_s > self.interval_s else 0
-
-    def _add_action(self, acted: Check) -> None:
-        others = [each for each in self._acted if each.work != acted.work]
-        if others == self._acted:
-            self._repeats = self.held_s = 0
-        self._acted = [*others, acted][-MAX_CYCLE:]
-        self._pending = None
-        self.actions = self.actions + 1
-        self._repeats = self._repeats + 1
-
-    def _judge_latest(self) -> None:
-        latest = self.latest
-        is_due = bool(latest.action) and latest.action.block >= self._acted_in_block
-        wait_s = self.wait_s(self._repeats)
-        is_stuck = is_due and wait_s > 0 and latest.work in (each.work for each in self._acted)
-        self.is_held = is_stuck and latest.time < self._acted[-1].time + wait_s
-        if self.is_held:
-            self.held_s = wait_s
-        elif is_due:
-            self._pending = self._pending or latest
 
 
 @dataclass(slots=True, eq=False)
@@ -168,14 +38,23 @@ class TrackedForwarder(TrackedFeed):
     record: CallRecord = field(init=False)
     sendable_s: float = 0.0
     """The forwarder's `maxAge`, less the time that a transaction needs to be mined."""
+    revert_data: bytes = b""
+    """The error with which the forwarder rejected the latest calls in a simulation."""
+    is_expired: bool = False
+    """True if the forwarder would reject the latest tick as too old."""
 
     def __post_init__(self) -> None:
         TrackedFeed.__post_init__(self)
         self.record = CallRecord(self.value.interval_s, self.value.max_backoff_s)
 
-    def advance(self, value: ProvenStreamValue, now: float) -> None:
+    @classmethod
+    def can_send(cls, value: ProvenStreamValue) -> bool:
+        """Return True if the value has all that its proof needs. Calls have no rule for updates."""
+        return not lacks_tree(value)
+
+    def _advance(self, value: ProvenStreamValue, now: float) -> None:
         """Record the next tick. Its calls may differ, so a failed simulation of earlier calls does not delay it."""
-        TrackedFeed.advance(self, value, now)
+        TrackedFeed._advance(self, value, now)
         try:
             action = decode_action(value.proof.signed.value)
         except ValueError:
@@ -197,7 +76,23 @@ class TrackedForwarder(TrackedFeed):
         """Return True unless the deposit has an interval that the latest tick does not outlast."""
         return not self.offer.wait_s or TrackedFeed.can_wait_for_deposit(self, now)
 
-    def record_read(self, acted_in_block: int, chain_time: int, now: float) -> None:
+    def _yields_to_leader(self) -> bool:
+        """Return True if the last attempt reverted or met a limit, so that a backup only simulates.
+
+        The leader has probably met the same revert or gas price, so its turn begins again.
+        """
+        return self.progress.state is WorkState.FAILING or self.limited_at is not None
+
+    def record_max_age(self, max_age_s: int, inclusion_time_s: float) -> None:
+        """Record the age up to which the forwarder accepts a tick, given the time that mining takes."""
+        self.sendable_s = max(max_age_s - inclusion_time_s, max_age_s / 2)
+
+    def record_release(self, *, is_earlier: bool) -> None:
+        """Record whether the forwarder is of an earlier release, whose repeated calls do not back off."""
+        # The guide of 0.8.0 promised an action for each check, so its keepers are only reported.
+        self.record.max_backoff_s = 0 if is_earlier else self.value.max_backoff_s
+
+    def record_latest_action(self, acted_in_block: int, chain_time: int, now: float) -> None:
         """Record the forwarder's latest action, and give up calls that could no longer be mined in time."""
         self.record.set_acted_in_block(acted_in_block)
         # An idle or frozen chain's time stands still.
@@ -214,13 +109,44 @@ class TrackedForwarder(TrackedFeed):
 
     def record_sent(self, proof: StreamProof, block: int) -> None:
         """Record that the action took effect in this block."""
-        self.found = self.found and state_after_action(block, self.found.payload_hash)
+        self.on_chain = self.on_chain and state_after_action(block, self.on_chain.payload_hash)
         self.record.set_acted_in_block(block)
 
     def record_failure(self, error: ChainError) -> None:
         """Keep the error of calls that would revert, and name their cause in the error's detail."""
         if isinstance(error, RevertedError) and error.reason is Reason.CALL_FAILS and error.data:
-            self.revert_data, error.detail = error.data, f"Cause: {error_text(error.data)}"
+            self.revert_data = error.data
+            error.detail = f"Cause: {error_text(error.data)}"
+
+    def record_node_limit(self, now: float) -> None:
+        """Forget an earlier revert too, because the limits are checked after a successful simulation."""
+        TrackedFeed.record_node_limit(self, now)
+        self.revert_data = b""
+
+    def finish_attempt(self, declined: Decline | None, now: float) -> None:
+        """Forget an earlier revert too, unless it explains why the calls have expired."""
+        TrackedFeed.finish_attempt(self, declined, now)
+        if not self.is_expired:
+            self.revert_data = b""
+
+    @property
+    def _last_turn_at(self) -> float:
+        return self.certified_at + max(MAX_VALUE_AGE_S, self.value.interval_s)
+
+    def _plan_after_decline(self, now: float) -> None:
+        """Try due calls again, because a gas spike or an empty deposit may end long before the next tick."""
+        self.is_due = bool(self.sendable_keys())
+        if self.is_due:
+            self.progress.restart_turns(now + FEED_REFRESH_INTERVAL_S)
+
+    def shares_target_with(self, other: TrackedFeed) -> bool:
+        """Also return True for two versions of a `watch`. A forwarder knows only its own actions, so one may act."""
+        is_same_watch = (
+            isinstance(other, TrackedForwarder)
+            and other.value.workflow_name == self.value.workflow_name
+            and other.value.phase_name == self.value.phase_name
+        )
+        return is_same_watch or TrackedFeed.shares_target_with(self, other)
 
     def shorten_backoff(self, now: float) -> None:
         """Retry once more before the calls expire, unless a retry has cost gas."""

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from aggregator.extensions.delivery.jobs.tracked_forwarder import CallRecord, Check
+from aggregator.extensions.delivery.jobs.call_record import CallRecord, Check
 from hourglass import Call
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.actions import Action

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from aggregator.console import delivery_notes
 from aggregator.event_dispatcher import EventDispatcher
-from aggregator.extensions.delivery.extension import describe_deliveries
+from aggregator.extensions.delivery.console_notes import describe_deliveries
 from aggregator.extensions.delivery.jobs import pending_results
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.retry_policy import MAX_UNSPONSORED_REVERTS, SAME_BLOCK_BACKOFF_S

@@ -12,7 +12,7 @@ import pytest
 from support.chain.backends import open_memory_chain
 from support.chain.forwarders import prove_tick
 
-from aggregator.extensions.delivery.extension import describe_feeds
+from aggregator.extensions.delivery.console_notes import describe_feeds
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue

@@ -4,8 +4,8 @@ from itertools import accumulate
 
 import pytest
 
+from aggregator.extensions.delivery.jobs.call_record import CallRecord
 from aggregator.extensions.delivery.jobs.past_actions import PROVING_WAITS, find_streak
-from aggregator.extensions.delivery.jobs.tracked_forwarder import CallRecord
 
 LAG_S, HOUR = 60, 3_600
 

@@ -10,10 +10,10 @@ import pytest
 from support import samples
 from support.chain.stream_feeds import FeedChain
 
-from aggregator.extensions.delivery.extension import classify_delivery_sponsor
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
 from aggregator.extensions.delivery.metrics import feed_metric_families
+from aggregator.extensions.delivery.sponsorship import classify_delivery_sponsor
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
 from aggregator.streams.tables import StreamTables
