@@ -53,7 +53,6 @@ from hourglass.operations.review.funding_review import FundingReview, format_cou
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.operations.review.offline import format_gas, offline_findings, warn_about_idle_runs
 from hourglass.operations.review.project_review import PROJECT_RULE, review_project
-from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
 from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS, PROJECT, read_all_addresses
@@ -152,7 +151,7 @@ async def review_workflow(
     if folder is not None:
         reported = {each.text for each in findings}
         findings += [each for each in review_project(folder, workflow, imported) if each.text not in reported]
-    starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
+    starts = len(workflow._start_rules)
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))
     }
@@ -213,7 +212,7 @@ def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tarif
     online = review.network_review
     if online is None:
         funding = review_funding(spec, forecast(services, tariff, ASSUMED_BASE_FEE_WEI), 0, None)
-    elif not online.can_sponsor_schedules and WorkflowStartRules.from_workflow(workflow):
+    elif not online.can_sponsor_schedules and workflow.runs_by_itself:
         print_warning(EARLIER_SCHEDULES_NOTE)
     elif review.network is not None and (fees := online.gas_fees) is not None:
         found = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, online.absences_gas)

@@ -18,6 +18,7 @@ from hourglass.extensions.costs.executions import (
     estimate_month,
     idle_duration_s,
 )
+from hourglass.workflow.authoring.start_rules import StartRule, list_timings, list_untimed_rules
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.runway import SPARE_ACTIONS
 from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
@@ -47,8 +48,12 @@ class Service:
     @classmethod
     def of(cls, workflow: "Workflow", definition: WorkflowDefinition | None = None) -> "Service":
         """Return a workflow's service. Pass `definition` if it has feeds that the code does not name."""
-        events = len(workflow.awaited) + len(workflow.awaited_results)
-        return cls(definition or workflow.compile(), tuple(workflow.schedules), events)
+        return cls.started_by(definition or workflow.compile(), workflow._start_rules)
+
+    @classmethod
+    def started_by(cls, definition: WorkflowDefinition, rules: Sequence[StartRule]) -> "Service":
+        """Return the service of a definition with these start rules."""
+        return cls(definition, list_timings(rules), len(list_untimed_rules(rules)))
 
 
 @dataclass(frozen=True, slots=True)

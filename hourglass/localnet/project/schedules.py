@@ -50,8 +50,9 @@ async def start_schedules(
         await fund_workflow(account, vault, workflow, config, feeds, ETHER.parse_amount(ether))
         limits = parse_sponsored_limits(account.network)
         creator = await ScheduleCreator.for_balance(account, account.address, workflow.name, limits)
-    created = await creator.create(WorkflowStartRules.from_workflow(workflow), again=True)
-    for schedule in created[: len(workflow.schedules)]:
+    starts = WorkflowStartRules.from_workflow(workflow)
+    created = await creator.create(starts, again=True)
+    for schedule in created[: len(starts.timings)]:
         # Start now, so that someone trying the project does not have to wait for the first occurrence.
         await account.send_owner_call(schedule.address, "startNow")
     return created

@@ -12,6 +12,7 @@ from hourglass.extensions.schedules.contracts.port import HELD_GAS_PRICE_WEI, Sc
 from hourglass.operations.declared.plan import Plan
 from hourglass.operations.declared.trigger_diff import Inheritance
 from hourglass.operations.schedules.creating import CreatedSchedule, ScheduleCreator, WorkflowStartRules
+from hourglass.workflow.authoring.start_rules import StartRule, timing_of
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
 
@@ -22,7 +23,7 @@ class NewSchedule:
 
     creator: ScheduleCreator
     version: RegisteredWorkflow
-    starts: WorkflowStartRules
+    rule: StartRule
     defaults: SpendingLimits
     """The limits of a schedule without a predecessor."""
     limits: SpendingLimits
@@ -30,11 +31,11 @@ class NewSchedule:
 
     @classmethod
     async def prepare(
-        cls, plan: Plan, creator: ScheduleCreator, version: RegisteredWorkflow, starts: WorkflowStartRules
+        cls, plan: Plan, creator: ScheduleCreator, version: RegisteredWorkflow, rule: StartRule
     ) -> "NewSchedule":
         """Choose the limits, and add the hold on the predecessor, which the creation must follow. Raises ChainError."""
-        key = (creator.workflow, starts)
-        timing = next(iter(starts.times), None)
+        key = (creator.workflow, rule)
+        timing = timing_of(rule)
         defaults = await creator.fit_limits(version, timing)
         per_day_wei = plan.daily_limits.setdefault((key, creator.limits), defaults.per_day_wei)
         inheritance = plan.inheritances.get(key)
@@ -44,7 +45,7 @@ class NewSchedule:
         if (hold := plan.holds.pop(key, None)) is not None:
             plan.steps.append(hold)
         limits = inheritance.apply(defaults) if inheritance else defaults
-        return cls(creator, version, starts, defaults, limits, inheritance)
+        return cls(creator, version, rule, defaults, limits, inheritance)
 
     @property
     def is_paused(self) -> bool:
@@ -91,12 +92,13 @@ class NewSchedule:
         account = self.creator.account
         limits = self.limits
         inheritance = self.inheritance
+        starts = WorkflowStartRules.declaring(self.rule)
         if inheritance is not None and inheritance.runs is not None:
             # An occurrence can start between the plan and the hold.
             limits = replace(limits, runs=(await account.schedules.limits(inheritance.predecessor)).runs)
         creator = replace(self.creator, limits=limits, has_default_limit=False)
         if limits == self.defaults and not self.is_paused and self.unfinished is None:
-            return (await creator.create(self.starts, renewal_deposit_wei=renewal_wei))[0]
+            return (await creator.create(starts, renewal_deposit_wei=renewal_wei))[0]
         held = replace(self.defaults, max_gas_price_wei=HELD_GAS_PRICE_WEI)
         # Without a daily limit either, the schedule would count as closed.
         stopped = replace(held, per_day_wei=held.per_day_wei or 1, runs=0)
@@ -105,7 +107,7 @@ class NewSchedule:
             initial_limits=stopped if self.is_paused else held,
             is_declared=creator.is_declared or self.unfinished is not None,
         )
-        (created,) = await creator.create(self.starts, renewal_deposit_wei=renewal_wei)
+        (created,) = await creator.create(starts, renewal_deposit_wei=renewal_wei)
         address = created.address
         overview = created.overview
         lacks_runs = overview.limits is not None and not overview.limits.runs

@@ -13,13 +13,14 @@ from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.declared.trigger_diff import Inheritance
 from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.review.funding_review import FundingReview
-from hourglass.operations.schedules.creating import CreatedSchedule, WorkflowStartRules
+from hourglass.operations.schedules.creating import CreatedSchedule
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
+from hourglass.workflow.authoring.start_rules import StartRule
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import Schedule
 
 Action = Callable[[], Awaitable[object]]
-RuleKey = tuple[str, WorkflowStartRules]
+RuleKey = tuple[str, StartRule]
 DailyLimits = dict[tuple[RuleKey, SpendingLimits], int]
 """The daily limit that was fitted to each trigger from its funding's limits."""
 

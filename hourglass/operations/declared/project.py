@@ -425,7 +425,7 @@ class Declarations:
             plan.warn("`funding.schedules` is not applied, because no workflow declares a schedule.")
         for starts, version in zip(rules, versions, strict=True):
             name = version.definition.name
-            payloads = {timing.payload for timing in starts.times}
+            payloads = {timing.payload for timing in starts.timings}
             plan.notes += [
                 WarningLine(
                     f"No schedule of {name} has the payload {feed.config.payload!r}, which is the only one that "

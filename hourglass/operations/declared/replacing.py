@@ -50,6 +50,7 @@ from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.account import ScheduleAccount, read_funds
 from hourglass.operations.schedules.creating import (
     ScheduleCreator,
+    WorkflowStartRules,
     list_own_schedules,
     parse_sponsored_limits,
 )
@@ -209,7 +210,8 @@ class ReplacementPlanner:
             if (successor := old.successor) is None or not successor.is_new:
                 continue
             # A successor that is refused later would leave the old schedule on hold.
-            await (await inherit_funding(self.account, old, successor)).check(successor.starts)
+            creator = await inherit_funding(self.account, old, successor)
+            await creator.check(WorkflowStartRules.declaring(successor.start))
             address = old.overview.schedule
             # The hold also lets a later run find the successor, so a paused schedule gets one too.
             if not is_held(old.overview.limits) and not is_for_safe():
@@ -521,13 +523,13 @@ async def plan_successor(
     creator = await inherit_funding(account, old, rule)
     vault = await find_sponsoring_vault(account.chain, account.address, address)
     wei = creator.deposit_wei
-    creation = await NewSchedule.prepare(plan, creator, version, rule.starts)
+    creation = await NewSchedule.prepare(plan, creator, version, rule.start)
 
     async def create() -> None:
         if rule.existing is None or creation.unfinished is not None:
             created = await creation.apply()
         else:
-            (created,) = await creator.create(rule.starts)
+            (created,) = await creator.create(WorkflowStartRules.declaring(rule.start))
         plan.schedules.append(created)
         if vault is not None:
             await sponsor(account, vault, [created.address])
@@ -558,4 +560,4 @@ async def plan_successor(
 async def find_successor(account: ScheduleAccount, rule: TriggerRule) -> Address:
     """Return the newest schedule with a rule's terms, which an earlier step has created. Raises ChainError."""
     owned = await list_own_schedules(account, account.address)
-    return (await find_same(account, rule.workflow, rule.starts, owned))[-1].schedule
+    return (await find_same(account, rule.workflow, rule.start, owned))[-1].schedule

@@ -16,7 +16,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.operations.declared.creation import NewSchedule
 from hourglass.operations.declared.payers.base import PlannedPayer, with_budget
 from hourglass.operations.declared.plan import Plan, RuleKey, Step, describe_limits
-from hourglass.operations.declared.triggers import TriggerRule, single_rules
+from hourglass.operations.declared.triggers import TriggerRule, describe_start_rule
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.project.funding_settings import Budget
@@ -31,6 +31,7 @@ from hourglass.operations.schedules.creating import (
 from hourglass.operations.schedules.funding import find_fee_token
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
+from hourglass.workflow.authoring.start_rules import StartRule, timing_of
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
@@ -139,12 +140,15 @@ class SchedulePlanner:
         owned = await creator.reusable_schedules()
         payloads = set[bytes]()
         undeclared = owned = tuple(own for own in owned if own.schedule not in self.plan.ending)
-        for label, rule in single_rules(starts):
-            matching = [overview for overview in owned if not await creator.count_missing(rule, [overview])]
+        for rule in starts.distinct().rules:
+            matching = [overview for overview in owned if await creator.has_terms_of(overview, rule)]
             # Of several schedules with one payload, only the first starts the stream.
-            timed = next((timing for timing in rule.times if timing.payload not in payloads), None)
-            payloads.update(timing.payload for timing in rule.times)
-            await self._plan_schedule(creator, label, rule, matching[0] if matching else None, timed)
+            timed = timing_of(rule)
+            if timed is not None and timed.payload in payloads:
+                timed = None
+            elif timed is not None:
+                payloads.add(timed.payload)
+            await self._plan_schedule(creator, rule, matching[0] if matching else None, timed)
             undeclared = tuple(other for other in undeclared if other not in matching[:1])
         # A schedule that was made by hand runs until it is deleted.
         for overview in undeclared:
@@ -153,8 +157,7 @@ class SchedulePlanner:
     async def _plan_schedule(
         self,
         creator: ScheduleCreator,
-        label: str,
-        rule: WorkflowStartRules,
+        rule: StartRule,
         existing: ScheduleOverview | None,
         timed: Schedule | None,
     ) -> None:
@@ -192,15 +195,17 @@ class SchedulePlanner:
             estimate = await funds.describe_allowance(creation) + creation.describe_runs()
             text = (
                 f"Create a schedule of {name}{funds.describe_deposit()}, once. It may pay "
-                f"{_describe(creation.limits)}{estimate}. Immutable: {label}.{creation.describe_pause()}"
+                f"{_describe(creation.limits)}{estimate}. Immutable: {describe_start_rule(rule)}."
+                f"{creation.describe_pause()}"
             )
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei, estimate=estimate))
             funds.add_new(f"the new schedule of {name}", lambda: address)
-            if not rule.times:
+            if timing_of(rule) is None:
                 plan.event_limits.append(creation.limits.per_day_wei)
         elif await self._review(existing, keeps_limit) and creation.unfinished is None:
             text = f"Trust the schedule {address} to start {name}."
-            plan.steps.append(Step(chain_id, text, partial(creator.create, rule)))
+            trust = partial(creator.create, WorkflowStartRules.declaring(rule))
+            plan.steps.append(Step(chain_id, text, trust))
         finished = None if creation.unfinished else existing
         if timed is not None and (creation.is_paused or not await self._needs_first_start(timed, finished)):
             timed = None
@@ -291,7 +296,8 @@ async def plan_requested_schedules(
                 created = await creations[rule.key].apply(wei)
             else:
                 reusing = replace(creator, is_declared=True)
-                (created,) = await reusing.create(rule.starts, renewal_deposit_wei=wei)
+                starts = WorkflowStartRules.declaring(rule.start)
+                (created,) = await reusing.create(starts, renewal_deposit_wei=wei)
             plan.schedules.append(created)
             note_daily_limits(account, [created])
 
@@ -302,7 +308,7 @@ async def plan_requested_schedules(
             account, account.address, name, request.limits, request.deposit_wei, has_default_limit=True
         )
         creations = {
-            rule.key: await NewSchedule.prepare(plan, creator, versions[name], rule.starts)
+            rule.key: await NewSchedule.prepare(plan, creator, versions[name], rule.start)
             for rule in own
             if rule.existing is None or (rule.history.is_unfinished and rule.key in plan.inheritances)
         }
@@ -310,7 +316,7 @@ async def plan_requested_schedules(
         parts = [_describe_requested(creations[rule.key], rule) for rule in own if rule.key in due]
         parts += await _describe_missing_trust(account, own)
         wei = len(missing) * request.deposit_wei
-        renewal_wei = unpaid_wei if starts[name].times and versions[name].definition.has_only_streams else 0
+        renewal_wei = unpaid_wei if starts[name].timings and versions[name].definition.has_only_streams else 0
         if renewal_wei and (
             any(rule.timing for rule in missing)
             or not await require_renewals(account.chain, account.network).account_of(account.address)

@@ -1,7 +1,8 @@
 """Reads the creator's schedules, and matches them with the triggers that a project declares."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import assert_never
 
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
@@ -17,11 +18,13 @@ from hourglass.operations.schedules.creating import (
 )
 from hourglass.operations.schedules.history import ScheduleHistory, read_schedule_history
 from hourglass.operations.schedules.owned import has_ended
-from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
+from hourglass.workflow.authoring.start_rules import MinimumAmountEvent, StartRule, timing_of
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
+from hourglass.workflow.starting_event import AwaitedResult
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,16 +32,20 @@ class TriggerRule:
     """One declared trigger."""
 
     workflow: str
-    starts: WorkflowStartRules
-    label: str
+    start: StartRule
     existing: ScheduleOverview | None
     history: ScheduleHistory = field(default_factory=ScheduleHistory)
     """The record of the existing schedule, which is read only if an interrupted run has left a hold."""
 
     @property
-    def key(self) -> tuple[str, WorkflowStartRules]:
+    def key(self) -> tuple[str, StartRule]:
         """The rule's identity in a plan."""
-        return self.workflow, self.starts
+        return self.workflow, self.start
+
+    @property
+    def label(self) -> str:
+        """The rule's terms, as a plan shows them."""
+        return describe_start_rule(self.start)
 
     @property
     def is_new(self) -> bool:
@@ -53,7 +60,7 @@ class TriggerRule:
     @property
     def timing(self) -> Schedule | None:
         """The terms of a timed trigger."""
-        return next(iter(self.starts.times), None)
+        return timing_of(self.start)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,10 +127,10 @@ async def read_trigger_changes(
     matched = set[Address]()
     surplus = list[OldSchedule]()
     for name, declared in starts.items():
-        for label, single in single_rules(declared):
-            same = by_preference(await find_same(account, name, single, owned))
+        for start in declared.distinct().rules:
+            same = by_preference(await find_same(account, name, start, owned))
             existing = next((overview for overview in same if reuses_idle or _will_serve(overview)), None)
-            rule = TriggerRule(name, single, label, existing)
+            rule = TriggerRule(name, start, existing)
             if existing is not None and was_interrupted:
                 rule = replace(
                     rule, history=await read_schedule_history(account.schedules, existing.schedule)
@@ -208,29 +215,32 @@ def _may_precede(old: OldSchedule, others: Sequence[OldSchedule], removed: Colle
 
 
 async def find_same(
-    account: ScheduleAccount, workflow: str, rule: WorkflowStartRules, owned: Collection[ScheduleOverview]
+    account: ScheduleAccount, workflow: str, rule: StartRule, owned: Collection[ScheduleOverview]
 ) -> list[ScheduleOverview]:
-    """Return the schedules that have the terms of a single rule. Raises ConfigError or ChainError."""
+    """Return the schedules that have the terms of a rule. Raises ConfigError or ChainError."""
     # The amounts are not part of the comparison.
     creator = ScheduleCreator(account, account.address, workflow, SpendingLimits(1, 1), 0)
-    return [own for own in owned if own.workflow == workflow and not await creator.count_missing(rule, [own])]
+    return [own for own in owned if own.workflow == workflow and await creator.has_terms_of(own, rule)]
 
 
-def single_rules(starts: WorkflowStartRules) -> Iterator[tuple[str, WorkflowStartRules]]:
-    """Yield each distinct rule with its description."""
-    starts, none = starts.distinct(), replace(starts, times=(), events=(), results=())
-    for timing in starts.times:
-        yield _describe_timing(timing), replace(none, times=(timing,))
-    for event in starts.events:
-        topics = from_stored_filter(event.topics)
-        at_least = event.at_least if isinstance(event, MinimumAmountEvent) else 0
-        label = f"for events of {event.emitter}, {describe_filter(topics, at_least)}"
-        yield label, replace(none, events=(event,))
-    for result in starts.results:
-        label = f"after {result.workflow}: {result.phase}"
-        label += "" if result.policy is None else f", under policy {result.policy}"
-        label += "" if result.payload is None else f", {describe_payload(result.payload)}"
-        yield label, replace(none, results=(result,))
+def describe_start_rule(rule: StartRule) -> str:
+    """Return the terms of a rule that its schedule cannot change."""
+    match rule:
+        case Schedule():
+            return _describe_timing(rule)
+        case ChainEvent():
+            at_least = rule.at_least if isinstance(rule, MinimumAmountEvent) else 0
+            conditions = describe_filter(from_stored_filter(rule.topics), at_least)
+            return f"for events of {rule.emitter}, {conditions}"
+        case AwaitedResult():
+            label = f"after {rule.workflow}: {rule.phase}"
+            if rule.policy is not None:
+                label += f", under policy {rule.policy}"
+            if rule.payload is not None:
+                label += f", {describe_payload(rule.payload)}"
+            return label
+        case _:
+            assert_never(rule)
 
 
 def describe_payload(payload: bytes) -> str:
@@ -259,11 +269,16 @@ async def _read_old(account: ScheduleAccount, overview: ScheduleOverview) -> Old
 
 
 def _trigger_of(account: ScheduleAccount, rule: TriggerRule) -> TriggerKey:
-    if rule.timing is not None:
-        return TriggerKey.of_timing(rule.workflow, rule.timing)
-    results = (result.event(account.address, account.chain.state_machine) for result in rule.starts.results)
-    event = rule.starts.events[0] if rule.starts.events else next(results)
-    return TriggerKey.of_event(rule.workflow, event.emitter, from_stored_filter(event.topics))
+    match rule.start:
+        case Schedule():
+            return TriggerKey.of_timing(rule.workflow, rule.start)
+        case ChainEvent(emitter, topics):
+            return TriggerKey.of_event(rule.workflow, emitter, from_stored_filter(topics))
+        case AwaitedResult():
+            event = rule.start.event(account.address, account.chain.state_machine)
+            return TriggerKey.of_event(rule.workflow, event.emitter, from_stored_filter(event.topics))
+        case _:
+            assert_never(rule.start)
 
 
 def _as_undeclared(old: OldSchedule, is_orphaned: bool) -> Undeclared:

@@ -88,7 +88,7 @@ class Outline:
 
 def count_triggers(workflow: Workflow) -> int:
     """Return the number of schedules that a workflow's declarations need."""
-    return len({*workflow.schedules, *workflow.awaited, *workflow.awaited_results})
+    return len(set(workflow._start_rules))
 
 
 @dataclass(slots=True)

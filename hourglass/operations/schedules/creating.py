@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import assert_never
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
@@ -62,12 +63,18 @@ from hourglass.operations.schedules.sponsoring import (
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
+from hourglass.workflow.authoring.start_rules import (
+    MinimumAmountEvent,
+    StartRule,
+    list_timings,
+    list_untimed_rules,
+    timing_of,
+)
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.topics import EXACTLY_ZERO, from_stored_filter
-from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 from hourglass.workflow.schedules.terms import Schedule
 from hourglass.workflow.starting_event import (
     AwaitedResult,
@@ -82,31 +89,33 @@ CLOCK_MARGIN_S = 600
 
 @dataclass(frozen=True, slots=True)
 class WorkflowStartRules:
-    """Everything that starts a workflow automatically: timed schedules, chain events and results of other workflows."""
+    """The start rules of one workflow for which schedules are wanted."""
 
-    times: tuple[Schedule, ...]
-    events: tuple[ChainEvent, ...] = ()
-    results: tuple[AwaitedResult, ...] = ()
+    rules: tuple[StartRule, ...]
     mark: ScheduleMark = field(default=ScheduleMark.MANUAL, compare=False)
     """The origin that the new schedules record."""
 
     @classmethod
     def from_workflow(cls, workflow: Workflow) -> "WorkflowStartRules":
-        """Collect the schedules, events and awaited results that a workflow's code declares."""
-        rules = tuple(workflow.schedules), tuple(workflow.awaited), tuple(workflow.awaited_results)
-        return cls(*rules, ScheduleMark.DECLARED)
+        """Collect the rules that a workflow's code declares."""
+        return cls.declaring(*workflow._start_rules)
+
+    @classmethod
+    def declaring(cls, *rules: StartRule) -> "WorkflowStartRules":
+        """Return these rules as a project's declarations, whose schedules a later publication may end."""
+        return cls(rules, ScheduleMark.DECLARED)
 
     def __len__(self) -> int:
-        return len(self.times) + len(self.events) + len(self.results)
+        return len(self.rules)
+
+    @property
+    def timings(self) -> tuple[Schedule, ...]:
+        """The terms of the timers."""
+        return list_timings(self.rules)
 
     def distinct(self) -> "WorkflowStartRules":
         """Return the rules without repetitions."""
-        return WorkflowStartRules(
-            tuple(dict.fromkeys(self.times)),
-            tuple(dict.fromkeys(self.events)),
-            tuple(dict.fromkeys(self.results)),
-            self.mark,
-        )
+        return replace(self, rules=tuple(dict.fromkeys(self.rules)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,7 +214,7 @@ class ScheduleCreator:
         ChainError.
         """
         workflow = await self._latest_workflow()
-        await self._require_filter_support(starts.events)
+        await self._require_filter_support(starts.rules)
         await self.account.sender.finish_previous_run()
         existing = () if again else await self.reusable_schedules()
         planned = await self._plan_with_own_limits(workflow, starts, existing)
@@ -222,14 +231,14 @@ class ScheduleCreator:
                 replace(schedule, overview=await self._read_overview(schedule.address, plan.name))
                 for schedule, plan in zip(created, planned, strict=True)
             ]
-        if (starts.times and not self.is_sponsored_later) or renewal_wei:
+        if (starts.timings and not self.is_sponsored_later) or renewal_wei:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
         return tuple(created)
 
     async def check(self, starts: WorkflowStartRules) -> None:
         """Raise ConfigError if `create` would refuse these schedules, whatever their funding."""
-        await self._require_filter_support(starts.events)
-        _require_allowed(await self._plan_schedules(starts, ()))
+        await self._require_filter_support(starts.rules)
+        _require_allowed(await self._plan_schedules(starts.rules, ()))
 
     async def _sponsor(
         self,
@@ -256,7 +265,7 @@ class ScheduleCreator:
             if has_results and await lacks_allowance(vault, account.address, deliveries.address):
                 spenders.append(deliveries.address)
         await sponsor(account, vault, spenders)
-        service = Service(definition, starts.times, len(starts.events) + len(starts.results))
+        service = Service.started_by(definition, starts.rules)
         payer = await vault.account(account.address)
         limits = [schedule.overview.limits for schedule in created if schedule.overview.is_for_events]
         forecast = await forecast_on_network(vault, [service])
@@ -295,10 +304,13 @@ class ScheduleCreator:
     async def _plan_with_own_limits(
         self, workflow: RegisteredWorkflow, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]
     ) -> list[_PlannedSchedule]:
-        groups = [WorkflowStartRules((timing,)) for timing in starts.times]
+        """Plan each timer with limits that fit its interval, and then all other rules with shared limits."""
+        groups: list[Sequence[StartRule]] = [(timing,) for timing in starts.timings]
+        if untimed := list_untimed_rules(starts.rules):
+            groups.append(untimed)
         planned = []
-        for group in filter(len, (*groups, replace(starts, times=()))):
-            limits = await self.fit_limits(workflow, next(iter(group.times), None))
+        for group in groups:
+            limits = await self.fit_limits(workflow, timing_of(group[0]))
             planned += await replace(self, limits=limits)._plan_schedules(group, existing)
         return planned
 
@@ -322,29 +334,39 @@ class ScheduleCreator:
         )
         return 0
 
-    async def count_missing(self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]) -> int:
-        """Return how many of the declared schedules have no identical schedule in `existing`."""
-        return sum(plan.existing is None for plan in await self._plan_schedules(starts, existing))
+    async def has_terms_of(self, overview: ScheduleOverview, rule: StartRule) -> bool:
+        """Return True if this schedule is identical to the schedule that the rule would get."""
+        (planned,) = await self._plan_schedules([rule], [overview])
+        return planned.existing is not None
 
     async def _plan_schedules(
-        self, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]
+        self, rules: Sequence[StartRule], existing: Sequence[ScheduleOverview]
     ) -> list[_PlannedSchedule]:
-        schedules = self.account.schedules
         now = (await self.account.chain.head()).timestamp
+        is_guarded: bool | None = None  # The policies are read once, and only if a rule follows a result.
         planned = []
-        terms = (self.creator, self.workflow)
-        for schedule in starts.times:
-            limits = self.initial_limits or replace(self.limits, runs=schedule.runs)
-            call = build_create_call(schedules.address, *terms, schedule, limits, now, self.deposit_wei)
-            planned.append(
-                _PlannedSchedule(
-                    call, await self._find_identical_schedule(schedule, call, existing), schedule
-                )
-            )
-        planned += [await self._plan_for_event(event, existing) for event in starts.events]
-        is_guarded = bool(starts.results) and await self._has_policy_with_starters()
-        planned += [await self._plan_for_result(rule, is_guarded, existing) for rule in starts.results]
+        for rule in rules:
+            match rule:
+                case Schedule():
+                    planned.append(await self._plan_for_timing(rule, now, existing))
+                case ChainEvent():
+                    planned.append(await self._plan_for_event(rule, existing))
+                case AwaitedResult():
+                    if is_guarded is None:
+                        is_guarded = await self._has_policy_with_starters()
+                    planned.append(await self._plan_for_result(rule, is_guarded, existing))
+                case _:
+                    assert_never(rule)
         return planned
+
+    async def _plan_for_timing(
+        self, timing: Schedule, now: ChainTime, existing: Sequence[ScheduleOverview]
+    ) -> _PlannedSchedule:
+        limits = self.initial_limits or replace(self.limits, runs=timing.runs)
+        call = build_create_call(
+            self.account.schedules.address, self.creator, self.workflow, timing, limits, now, self.deposit_wei
+        )
+        return _PlannedSchedule(call, await self._find_identical_schedule(timing, call, existing), timing)
 
     async def _plan_for_event(
         self, event: ChainEvent | ResultEvent, existing: Sequence[ScheduleOverview]
@@ -465,11 +487,12 @@ class ScheduleCreator:
                 )
                 return
 
-    async def _require_filter_support(self, events: Sequence[ChainEvent]) -> None:
+    async def _require_filter_support(self, rules: Sequence[StartRule]) -> None:
         """Raise ConfigError if the deployed `Schedules` contract would ignore a filter, or never match it."""
         chain = self.account.chain
         address = self.account.schedules.address
         factory = load_contract("Schedules")
+        events = [event for event in map(_authored_filter_of, rules) if event is not None]
         feature = "`at_least`"
         try:
             if any(isinstance(event, MinimumAmountEvent) for event in events):
@@ -529,6 +552,17 @@ class ScheduleCreator:
             if (await self.account.schedules.minimum_event_value(overview.schedule) or 0) == at_least:
                 return overview.schedule
         return None
+
+
+def _authored_filter_of(rule: StartRule) -> ChainEvent | None:
+    """Return the rule's event filter if its author chooses the topics and the amount, and otherwise None."""
+    match rule:
+        case ChainEvent():
+            return rule
+        case Schedule() | AwaitedResult():
+            return None
+        case _:
+            assert_never(rule)
 
 
 def _require_allowed(new: Sequence[_PlannedSchedule]) -> None:

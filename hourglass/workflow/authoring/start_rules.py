@@ -1,13 +1,13 @@
-"""The `every`, `on_event` and `after` methods, which start a workflow's executions automatically.
+"""The kinds of start rule, and the `every`, `on_event` and `after` methods that declare them.
 
 `hourglass schedule create` deploys each rule as an on-chain schedule. `hourglass dev` does this automatically.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, assert_never
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.triggers import TopicFilter, parse_source_address
@@ -45,6 +45,34 @@ class MinimumAmountEvent(ChainEvent):
     at_least: int = 0
 
 
+StartRule = Schedule | ChainEvent | AwaitedResult
+"""A rule that starts a workflow's executions: a timer, a contract's event or another workflow's result.
+
+End every `match` over this type with `assert_never`, so that mypy names the code that a new kind must change.
+"""
+
+
+def timing_of(rule: StartRule) -> Schedule | None:
+    """Return the terms of a timer, or None for a rule whose executions receive a log as their payload."""
+    match rule:
+        case Schedule():
+            return rule
+        case ChainEvent() | AwaitedResult():
+            return None
+        case _:
+            assert_never(rule)
+
+
+def list_timings(rules: Iterable[StartRule]) -> tuple[Schedule, ...]:
+    """Return the terms of the timers among these rules."""
+    return tuple(timing for timing in map(timing_of, rules) if timing is not None)
+
+
+def list_untimed_rules(rules: Iterable[StartRule]) -> tuple[StartRule, ...]:
+    """Return the rules that are deployed as event schedules."""
+    return tuple(rule for rule in rules if timing_of(rule) is None)
+
+
 class UpstreamWorkflow(Protocol):
     """The part of the `Workflow` interface that `Workflow.after` needs from the upstream workflow."""
 
@@ -73,7 +101,24 @@ class AutomaticStarts:
     @property
     def runs_by_itself(self) -> bool:
         """True if the workflow has at least one `every`, `on_event` or `after` rule."""
-        return bool(self.schedules or self.awaited or self.awaited_results)
+        return bool(self._start_rules)
+
+    @property
+    def _start_rules(self) -> tuple[StartRule, ...]:
+        """All rules, in the order in which their schedules are created: timers, then events, then results."""
+        return (*self.schedules, *self.awaited, *self.awaited_results)
+
+    def _add_start_rule(self, rule: StartRule) -> None:
+        """Append a rule to the public list of its kind. `_start_rules` must read every such list."""
+        match rule:
+            case Schedule():
+                self.schedules.append(rule)
+            case ChainEvent():
+                self.awaited.append(rule)
+            case AwaitedResult():
+                self.awaited_results.append(rule)
+            case _:
+                assert_never(rule)
 
     @property
     def _watches_for_alarms(self) -> bool:
@@ -129,7 +174,7 @@ class AutomaticStarts:
             ends=ends,
             runs=runs,
         )
-        self.schedules.append(new_schedule)
+        self._add_start_rule(new_schedule)
         return new_schedule
 
     def on_event(
@@ -165,7 +210,7 @@ class AutomaticStarts:
         if at_least:
             _check_amount(wanted.event, len(wanted.topics) - 1, at_least)
             event_filter = MinimumAmountEvent(address, event_filter.topics, at_least, doubt=wanted.doubt)
-        self.awaited.append(event_filter)
+        self._add_start_rule(event_filter)
         return event_filter
 
     def after(
@@ -239,7 +284,7 @@ class AutomaticStarts:
             None if policy is None else parse_address(policy, where, "its policy"),
             payload,
         )
-        self.awaited_results.append(rule)
+        self._add_start_rule(rule)
         return rule
 
 

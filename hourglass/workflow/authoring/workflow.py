@@ -21,6 +21,7 @@ from hourglass.workflow.authoring.branches import BranchPhases
 from hourglass.workflow.authoring.compiling import compile_workflow
 from hourglass.workflow.authoring.continuous import ContinuousPhases
 from hourglass.workflow.authoring.phase_graph import check_reducer
+from hourglass.workflow.authoring.start_rules import list_timings, list_untimed_rules
 from hourglass.workflow.authoring.tolerance_option import ToleranceOption, compile_tolerance
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding import abi
@@ -408,11 +409,10 @@ class Workflow(ContinuousPhases, BranchPhases):
             operator_set=default_set,
             threshold=self.threshold,
             required_stake=self.required_stake,
-            schedules=list(self.schedules),
-            awaited=list(self.awaited),
-            awaited_results=list(self.awaited_results),
         )
         copy._rules = self._rules
+        for rule in self._start_rules:
+            copy._add_start_rule(rule)
         return copy
 
     @property
@@ -425,8 +425,9 @@ class Workflow(ContinuousPhases, BranchPhases):
     @property
     def _payloads(self) -> frozenset[bytes] | None:
         """The payloads of the timers, or None if an event or another workflow's result is the payload."""
-        is_open = self.awaited or self.awaited_results
-        return None if is_open else frozenset(schedule.payload for schedule in self.schedules)
+        if list_untimed_rules(self._start_rules):
+            return None
+        return frozenset(timing.payload for timing in list_timings(self._start_rules))
 
     @property
     def _watches_for_alarms(self) -> bool:
@@ -452,6 +453,6 @@ class Workflow(ContinuousPhases, BranchPhases):
                     f'schedule {schedule.when!r}: with `overlap="start"`, several executions would act on one alarm: '
                     "remove `overlap`."
                 )
-        check_starts(self.phases, len(self.schedules) + len(self.awaited) + len(self.awaited_results))
+        check_starts(self.phases, len(self._start_rules))
         timeout_s = parse_seconds(self.timeout, "the workflow", "its timeout")
         return compile_workflow(self.name, timeout_s, self.phases, self._rules)

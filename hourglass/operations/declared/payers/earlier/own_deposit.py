@@ -17,6 +17,7 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
     quote_ether_fee,
 )
+from hourglass.workflow.authoring.start_rules import timing_of
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
@@ -39,7 +40,7 @@ class PlannedDeposit(PlannedPayer):
         """Count each start's whole payment against the limit."""
         owner = self.owner
         limits = creation.limits
-        timed = next(iter(creation.starts.times), None)
+        timed = timing_of(creation.rule)
         start_wei, _ = await estimate_start(owner.chain, creation.version, owner.address, timed, limits)
         return f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
 
@@ -96,7 +97,7 @@ class PlannedDeposit(PlannedPayer):
         The starts that `publish` sends ignore the limits, so the next occurrence would be the first to fail.
         """
         creator = creation.creator
-        timed = next(iter(creation.starts.times), None)
+        timed = timing_of(creation.rule)
         if existing is None:
             initiator = creator.creator
             balance_wei = creator.deposit_wei
