@@ -23,7 +23,7 @@ from agent.ticks.stream_values import (
     require_alarm_kept,
     value_count_after_tick,
 )
-from hourglass.certificate.keyed_reduction import quorum_weights
+from hourglass.certificate.key_agreement import quorum_weights
 from hourglass.certificate.slots import ContractKind
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HandlerError, PermanentError

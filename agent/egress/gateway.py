@@ -2,25 +2,24 @@
 
 import asyncio
 import random
-import ssl
 import time
 import traceback
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from functools import partial
-from typing import Protocol, Self
-
-import aiohttp
-from yarl import URL
+from typing import Self
 
 from agent.egress.cache import ResponseCache
-from agent.egress.config import MOCK_ADDRESS, EgressConfig
+from agent.egress.config import EgressConfig
+from agent.egress.limits import RequestLimits
+from agent.egress.mock_hosts import MockHostSender
 from agent.egress.placement import insert_secrets
-from agent.egress.requests import Request, Response, canonical_name, decode_headers, parse_request
-from agent.egress.responses import is_retryable, prepare_response, retry_delay_s, too_large, without_quotes
+from agent.egress.requests import Request, Response, canonical_name, parse_request
+from agent.egress.responses import prepare_response, without_quotes
+from agent.egress.retries import is_retryable, retry_delay_s
 from agent.egress.secret_history import SecretHistory
 from agent.egress.secrets import BoundSecret, OnNewValue, bind_secrets, refresh_secrets
+from agent.egress.sender import NetworkSender, Sender
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, Resolve
@@ -31,138 +30,6 @@ from hourglass.workflow.handler.permissions import Permissions, covers
 
 RANGE_HEADERS = frozenset({"range", "if-range", "request-range", "x-range", "x-ms-range"})
 STEPS_PER_TURN = 32
-
-
-class Sender(Protocol):
-    """Sends requests, without following redirects or decompressing responses."""
-
-    async def send(self, request: Request, max_bytes: int) -> Response:
-        """Send the request and return the response.
-
-        Raises RefusedError on failure. The reason HTTP_UNREACHABLE guarantees that the request was not sent.
-        """
-
-    async def close(self) -> None:
-        """Close all connections."""
-
-
-class NetworkSender:
-    """A `Sender` with one connection pool. Isolated requests bypass the pool."""
-
-    def __init__(self, guard: AddressGuard, max_connections: int) -> None:
-        self._guard = guard
-        self._max_connections = max_connections
-        self._sessions: dict[bool, aiohttp.ClientSession] = {}
-
-    async def send(self, request: Request, max_bytes: int) -> Response:
-        """Return the response. Errors never quote aiohttp's messages, which contain the URL and response data."""
-        try:
-            async with self._session(request.is_isolated).request(
-                request.method,
-                request.url,
-                headers=request.headers,
-                data=request.body or None,
-                allow_redirects=False,
-            ) as response:
-                body = bytearray()
-                async for chunk in response.content.iter_any():
-                    body += chunk
-                    if len(body) > max_bytes:
-                        raise too_large(max_bytes)
-                return Response(response.status, decode_headers(response.raw_headers), bytes(body))
-        except aiohttp.ClientConnectorError as error:
-            raise RefusedError(
-                Reason.HTTP_UNREACHABLE, f"{request.host}: {_connect_failure(error)}."
-            ) from None
-        except (aiohttp.ClientError, aiohttp.http.HttpProcessingError, OSError, ValueError) as error:
-            raise RefusedError(
-                Reason.HTTP_FAILED, f"{request.host} sent no valid response ({type(error).__name__})."
-            ) from None
-
-    async def close(self) -> None:
-        """Close all connections."""
-        while self._sessions:
-            await self._sessions.popitem()[1].close()
-
-    def _session(self, is_isolated: bool) -> aiohttp.ClientSession:
-        if is_isolated not in self._sessions:
-            self._sessions[is_isolated] = session = self._guard.session(
-                max_connections=self._max_connections,
-                reuse_connections=not is_isolated,
-                auto_decompress=False,
-                timeout=aiohttp.ClientTimeout(),
-                skip_auto_headers=("Content-Type",),
-            )
-            # aiohttp's own resend ignores `retries` and the rate limit, and has no public switch.
-            session._retry_connection = False
-        return self._sessions[is_isolated]
-
-
-def _connect_failure(error: aiohttp.ClientConnectorError) -> str:
-    if isinstance(error, aiohttp.ClientConnectorDNSError):
-        return "the DNS lookup failed"
-    if isinstance(error, ssl.CertificateError):
-        return "the TLS certificate is not trusted"
-    return (
-        "the TLS handshake failed" if isinstance(error, aiohttp.ClientSSLError) else "the connection failed"
-    )
-
-
-class MockHostSender:
-    """A `Sender` that redirects requests for some hosts to mock servers. Requests must first pass the real host's
-    checks.
-    """
-
-    def __init__(self, mocks: Mapping[str, str], others: Sender, max_connections: int) -> None:
-        self._mocks = {host: URL(url) for host, url in mocks.items()}
-        self._others = others
-        # A separate guard, so that a mock does not open the loopback address to handlers.
-        self._local = NetworkSender(AddressGuard((MOCK_ADDRESS,), allow_plain_http=True), max_connections)
-
-    async def send(self, request: Request, max_bytes: int) -> Response:
-        """Send the request to the host's mock server, or to the real host if there is no mock. The `Host` header is
-        unchanged.
-        """
-        url = request.url
-        mock = self._mocks.get(f"{request.host}:{url.port}") or self._mocks.get(request.host)
-        if mock is None:
-            return await self._others.send(request, max_bytes)
-        target = URL(f"{str(mock).rstrip('/')}{url.raw_path_qs}", encoded=True)
-        headers = (("Host", url.host_port_subcomponent or request.host), *request.headers)
-        return await self._local.send(replace(request, url=target, headers=headers), max_bytes)
-
-    async def close(self) -> None:
-        """Close all connections."""
-        await self._local.close()
-        await self._others.close()
-
-
-class RequestLimits:
-    """Limits the number of concurrent HTTP requests and the request rate. `CallServer` limits how many requests can
-    wait.
-    """
-
-    def __init__(self, max_concurrent: int, per_second: float) -> None:
-        self._slots = asyncio.Semaphore(max_concurrent)
-        self._bucket = asyncio.Lock()
-        self._interval_s = 1 / per_second
-        self._burst_s = max(0.0, 1 - self._interval_s)
-        self._next_at = float("-inf")
-
-    @asynccontextmanager
-    async def slot(self) -> AsyncIterator[None]:
-        """Wait until a request may be sent, and count it as in flight."""
-        async with self._slots:
-            await self.count()
-            yield
-
-    async def count(self) -> None:
-        """Wait until the rate allows another request, and count it."""
-        clock = asyncio.get_running_loop().time
-        async with self._bucket:
-            if (wait_s := self._next_at - self._burst_s - clock()) > 0:
-                await asyncio.sleep(wait_s)
-            self._next_at = max(self._next_at, clock()) + self._interval_s
 
 
 class Gateway:

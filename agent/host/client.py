@@ -1,25 +1,17 @@
-"""Sends one author's network requests to that author's host process, and logs them with a bound on the lines.
-
-A line never contains a path, query, header or body, because any of them may hold a secret. Requests beyond the bound
-are counted by host rather than dropped, so a flood does not hide which hosts were reached.
-"""
+"""Sends one author's network requests to that author's host process."""
 
 import asyncio
 import json
-from collections import Counter
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from http import HTTPStatus
 from itertools import count
 from typing import Any
 from weakref import WeakSet
 
-import structlog
-from yarl import URL
-
-from agent.egress.requests import METHODS, Response
+from agent.egress.request_log import RequestLog
+from agent.egress.requests import Response
 from agent.egress.secret_history import HistorySnapshot, SecretHistory
 from agent.egress.secrets import bind_secrets, refresh_secrets
 from agent.host.messages import HostSettings, HostStart
@@ -28,12 +20,10 @@ from agent.sandbox.quota import Quota
 from hourglass.errors import ChainError, RefusedError, ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.index_requests import IndexResponse
-from hourglass.releases.limits import MAX_HOSTS
-from hourglass.runtime.address_guard import MAX_URL_LENGTH, URL_ERRORS, host_of
 from hourglass.runtime.cpu_budget import CpuBudget
 from hourglass.secrets.files import build_client_tls_context, read_secret_variable
 from hourglass.secrets.known import KNOWN, KnownSecrets
-from hourglass.workflow.handler.permissions import Permissions, covers
+from hourglass.workflow.handler.permissions import Permissions
 
 TIMEOUT_GRACE_S = 1.0
 """Extra time for a host to report a timeout itself. Its report names the server."""
@@ -41,110 +31,6 @@ RPC_ITEM_COST_S = 1.5e-6
 """CPU seconds charged for each item of an RPC result. The caller converts the items, and may not be metered. Decoding
 10,000 events with 90,000 items takes about 0.12 s.
 """
-
-
-WINDOW_S = 60.0
-MAX_REQUEST_LINES = 20
-"""The number of requests per window that get a line of their own."""
-MAX_DECLARED_HOSTS, MAX_UNDECLARED_HOSTS = MAX_HOSTS, 4
-"""The number of hosts per window whose further requests are counted separately. The rest count as `OTHER`."""
-OTHER = "(other)"
-STATUSES = frozenset(map(int, HTTPStatus))
-
-log = structlog.get_logger(__name__)
-
-
-@dataclass(slots=True)
-class _Totals:
-    methods: Counter[str] = field(default_factory=Counter)
-    outcomes: Counter[str] = field(default_factory=Counter)
-    sent_bytes: int = 0
-    received_bytes: int = 0
-
-
-class RequestLog:
-    """Logs the first requests of each window at once, and the totals of the others when the window ends."""
-
-    def __init__(self, author: str) -> None:
-        self._author = author
-        self._lines = 0
-        self._declared: dict[str, _Totals] = {}
-        self._undeclared: dict[str, _Totals] = {}
-        self._window_end: asyncio.TimerHandle | None = None
-
-    def record(
-        self, message: object, permissions: Permissions, result: Response | Reason | None, duration_s: float
-    ) -> None:
-        """Log or count a handler's untrusted request. `result` is None if the request was cancelled."""
-        if self._window_end is None:
-            self._window_end = asyncio.get_running_loop().call_later(WINDOW_S, self.flush)
-        method, host, port, sent_bytes = _describe(message)
-        outcome = _outcome(result)
-        received_bytes = len(result.body) if isinstance(result, Response) else 0
-        if self._lines < MAX_REQUEST_LINES:
-            self._lines += 1
-            log.info(
-                "http request",
-                author=self._author,
-                method=method,
-                host=host,
-                port=port,
-                outcome=outcome,
-                sent_bytes=sent_bytes,
-                received_bytes=received_bytes,
-                duration_s=round(duration_s, 3),
-            )
-            return
-        totals = self._totals_for(host, covers(permissions.hosts, host, port))
-        totals.methods[method] += 1
-        totals.outcomes[outcome] += 1
-        totals.sent_bytes += sent_bytes
-        totals.received_bytes += received_bytes
-
-    def flush(self) -> None:
-        """Log the totals, and end the window."""
-        for host, totals in (*self._declared.items(), *self._undeclared.items()):
-            log.info(
-                "further http requests",
-                author=self._author,
-                host=host,
-                requests=totals.methods.total(),
-                methods=dict(totals.methods),
-                outcomes=dict(totals.outcomes),
-                sent_bytes=totals.sent_bytes,
-                received_bytes=totals.received_bytes,
-            )
-        if self._window_end is not None:
-            self._window_end.cancel()
-        self._lines = 0
-        self._declared = {}
-        self._undeclared = {}
-        self._window_end = None
-
-    def _totals_for(self, host: str, is_declared: bool) -> _Totals:
-        by_host = self._declared if is_declared else self._undeclared
-        limit = MAX_DECLARED_HOSTS if is_declared else MAX_UNDECLARED_HOSTS
-        if host not in by_host and len(by_host) >= limit:
-            by_host = self._undeclared
-            host = OTHER
-        return by_host.setdefault(host, _Totals())
-
-
-def _describe(message: object) -> tuple[str, str, int | None, int]:
-    """Return a request's method, host, port and body size. The URL is parsed as `parse_request` parses it."""
-    match message:
-        case [str(method), str(target), _, bytes(body), *_] if method in METHODS:
-            with suppress(*URL_ERRORS):
-                url = URL(target[:MAX_URL_LENGTH].partition("#")[0], encoded=True)
-                return method, host_of(url), url.port, len(body)
-    return OTHER, OTHER, None, 0
-
-
-def _outcome(result: Response | Reason | None) -> str:
-    if isinstance(result, Response):
-        # A server could otherwise lengthen a line of totals with hundreds of statuses.
-        return str(result.status) if result.status in STATUSES else OTHER
-    return "cancelled" if result is None else result.code
 
 
 @dataclass(slots=True, eq=False)

@@ -10,7 +10,8 @@ import structlog
 from google.protobuf.message import Message
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
-from agent.performers.grpc import MAX_MESSAGE_BYTES, REASON_KEY, SERVICE, payload_fields
+from agent.performers.grpc import MAX_MESSAGE_BYTES, SERVICE, payload_fields
+from agent.performers.grpc_statuses import REASON_KEY
 from agent.performers.phase_json import PREFIX, decode_phase
 from agent.performers.port import Performer, PerformerCall
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse

@@ -48,8 +48,9 @@ from hourglass.project.tracebacks import (
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import is_block_choice, serve_chain_read
 from hourglass.runtime.timeouts import SharedTimeouts
+from hourglass.secrets.host_paths import make_relative
 from hourglass.secrets.known import KNOWN, KnownSecrets
-from hourglass.secrets.redaction import ConfinedText, make_relative, redact, shorten_untrusted, truncate
+from hourglass.secrets.redaction import ConfinedText, redact, shorten_untrusted, truncate
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import decode_filtered_condition

@@ -36,11 +36,11 @@ from hourglass.errors import HandlerError, HourglassError, PermanentError
 from hourglass.project.handler_sources import (
     describe_load_error,
     exception_text,
-    explain_denials,
     missing_env_variable_hint,
     track_source_hashes,
 )
 from hourglass.project.provided_modules import hide_other_modules
+from hourglass.project.sandbox_errors import explain_denials
 from hourglass.project.shadowed_modules import ShadowGuard
 from hourglass.project.tracebacks import (
     LOAD_ERROR_PREFIX,

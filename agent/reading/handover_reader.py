@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from agent.rules.checks import Rejection
 from agent.rules.handovers import HandoverSnapshot, Successor
-from hourglass.certificate.certificates import EcdsaOperatorTable
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Chain
 from hourglass.chain.tables.stored import VerifierAtBlock

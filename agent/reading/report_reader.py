@@ -13,7 +13,7 @@ from agent.rules.checks import Rejection, ReportSnapshot
 from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import format_contract_error
-from hourglass.chain.executions.results import is_completed_by_block, last_final_block
+from hourglass.chain.executions.report_finality import is_completed_by_block, last_final_block
 from hourglass.chain.executions.resuming import objection_on_destination
 from hourglass.chain.executions.retries import find_retried
 from hourglass.chain.port import Chain, PhaseView

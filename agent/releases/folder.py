@@ -26,8 +26,9 @@ from typing import Any
 from agent.releases.policy import Decision, ReleaseRecord
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.releases.bundle import STAGING_PREFIX, Bundle, open_bundle
+from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
+from hourglass.releases.staging import STAGING_PREFIX
 from hourglass.runtime.disk_sync import sync_file, sync_folder
 from hourglass.workflow.identifiers import Address
 

@@ -20,16 +20,18 @@ from agent.releases.config import CreatorConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision, evictions
 from agent.sandbox.confinement import Confinement
-from hourglass.bus.fetch import create_mirror_guard, fetch_bundle
+from hourglass.bus.fetch import fetch_bundle
+from hourglass.bus.mirrors import create_mirror_guard
 from hourglass.bus.port import BundleStore
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
-from hourglass.releases.bundle import STAGING_PREFIX, Bundle, open_bundle, unpack
+from hourglass.releases.bundle import Bundle, open_bundle, unpack
 from hourglass.releases.index_requests import RequestIndex
 from hourglass.releases.install import InstallLimits, install_dependencies
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MIB
 from hourglass.releases.manifest import Dependency, Manifest
+from hourglass.releases.staging import STAGING_PREFIX
 from hourglass.runtime.work_budget import Work, WorkBudget
 
 T = TypeVar("T")

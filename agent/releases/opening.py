@@ -1,51 +1,30 @@
-"""Opens the releases in an agent's configuration, and decides whether a local agent may run them unconfined."""
+"""Opens the releases in an agent's configuration."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 import structlog
 
 from agent.config import AgentConfig
-from agent.performers.probe import find_missing_sandbox
 from agent.releases.port import Releases
 from agent.sandbox.confinement import protected_paths
-from agent.sandbox.quota import CHAIN_READ_SLOTS, SharedSlots
+from agent.sandbox.quota import CHAIN_READ_SLOTS
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass.bus.port import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import open_releases
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import Block
 from hourglass.project.contract_addresses import CHAIN
-from hourglass.releases.sandbox_waiver import SandboxWaiver, find_waiver
+from hourglass.releases.sandbox_waiver import SandboxWaiver
 
 if TYPE_CHECKING:
     from agent.releases.manager import ChangedSettings
 
 
-LOOPBACK_HOSTS = frozenset({"127.0.0.1", "::1", "localhost"})
-
-
 log = structlog.get_logger(__name__)
-
-
-async def find_local_waiver(config: AgentConfig) -> SandboxWaiver | None:
-    """Return the user's waiver if the agent follows a local chain on this machine, and the machine has no sandbox.
-
-    No setting or option grants this. An agent signs only for the chain ID in its settings, so an agent that qualifies
-    cannot serve a public network. See `hourglass.releases.sandbox_waiver` for the releases that it then runs.
-
-    An agent calls this once, before any release runs, so a sandbox that fails later never causes a fallback.
-    """
-    if config.releases is None:
-        return None
-    urls = config.chain.rpc_url, *config.chain.fallback_rpc_urls
-    if any(urlsplit(url).hostname not in LOOPBACK_HOSTS for url in urls):
-        return None
-    waiver = find_waiver(config.chain.chain_id)
-    return waiver if waiver is not None and await find_missing_sandbox() else None
 
 
 @asynccontextmanager
@@ -67,9 +46,9 @@ async def follow_releases(
         yield Releases()
         return
     # Only an agent that follows releases needs the installer and its libraries.
+    from agent.releases.jobs import Sources
     from agent.releases.manager import ReleaseManager
     from agent.releases.runtime import ConfinedRuntimes
-    from agent.releases.state import Sources
 
     if waiver is not None:
         log.warning("this local agent has no sandbox, and runs its user's own releases unconfined")

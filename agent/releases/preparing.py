@@ -6,7 +6,8 @@ from functools import partial
 
 from agent.releases import policy
 from agent.releases.installer import Installation
-from agent.releases.state import CreatorState, Job
+from agent.releases.jobs import Job
+from agent.releases.state import CreatorState
 from agent.sandbox.confinement import protected_paths
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import HourglassError

@@ -14,7 +14,8 @@ from agent.releases.config import CreatorConfig
 from agent.releases.installer import Downloader, Installation
 from agent.releases.loading import load_release
 from agent.sandbox.confinement import Confinement, protected_paths
-from agent.sandbox.quota import Quota, SharedSlots
+from agent.sandbox.quota import Quota
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass import __version__
 from hourglass.bus.port import BundleStore
 from hourglass.chain.config import ConnectionConfig

@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 from agent.performers.python import PythonPerformer
+from agent.releases.jobs import Job
 from agent.releases.preparing import Preparer
-from agent.releases.state import CreatorState, Job
+from agent.releases.state import CreatorState
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import ConfinedText

@@ -1,144 +1,34 @@
 """The state of one creator's releases, which the creator's loops and calls share."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
-from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import structlog
 
-from agent.performers.python import PythonPerformer
-from agent.reading.other_chains import OtherChains
 from agent.releases import policy
 from agent.releases.acceptance import Acceptance
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder
 from agent.releases.installer import Installer
+from agent.releases.jobs import Job, Sources
 from agent.releases.policy import Decision, ReleaseRecord
 from agent.releases.port import ReleaseReport
+from agent.releases.retries import Retries
 from agent.releases.runtime import ConfinedRuntime
-from hourglass.chain.client import EvmChain
-from hourglass.chain.config import AgentChainConfig
-from hourglass.chain.contracts.releases import Announcement, Announcements
-from hourglass.chain.port import ChainState
-from hourglass.chain.reading.history_probes import keeps_state, pinned_read_age_s
+from agent.releases.state_depth import StateDepths
+from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
-from hourglass.secrets.redaction import ConfinedText, hide_paths, redact, redact_for_publication
+from hourglass.secrets.host_paths import hide_paths
+from hourglass.secrets.redaction import ConfinedText, redact, redact_for_publication
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
 
 MAX_FAILURE_LENGTH = 1_000
 
 log = structlog.get_logger(__name__)
-PROBE_RETRY_S = 30.0
-
-Need = tuple[int, int]
-"""A chain ID, and the number of source blocks by which a read lies behind the head."""
-
-
-@dataclass(frozen=True, slots=True)
-class Sources:
-    """The connections that all creators use."""
-
-    announcements: Announcements
-    head_time: Callable[[], Awaitable[int]]
-    """Returns the head block's timestamp. Raises ChainError."""
-    runtime: Callable[[CreatorConfig], ConfinedRuntime]
-    chain: EvmChain | None = None
-    """The agent's chain client. Each creator gets a copy that sends its requests through the creator's host."""
-    other_chains: tuple[AgentChainConfig, ...] = ()
-    confirmations: int = 0
-    """The source chain's confirmations, for which deterministic handlers wait."""
-    poll_interval_s: float = 0.0
-    """The setting `chain.poll_interval_s`, of which the default interval between reads of announcements is a multiple.
-    """
-
-    @property
-    def chain_ids(self) -> set[int]:
-        """The chains that releases can read."""
-        source = () if self.chain is None else (self.chain.chain_id,)
-        return {*source, *(other.chain_id for other in self.other_chains)}
-
-
-@dataclass(slots=True, eq=False)
-class Job:
-    """The task that prepares one release and then owns its process."""
-
-    digest: bytes
-    runs_code: bool
-    """True if the job runs the release's code. False if the job only downloads the release for the operator's review.
-    """
-    started_at: float
-    task: asyncio.Task[None] = field(init=False)
-    is_background: bool = True
-    """True while the job does not count towards `max_processes`."""
-    is_outdated: bool = False
-    """True if the settings have changed since the process started. The process finishes its calls and gets no new ones.
-    """
-    may_use_mirrors: bool = False
-    """True during a download that can fall back to the release's mirrors."""
-    code: PythonPerformer | None = None
-    settled: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when the code has loaded or the job has ended."""
-    calls: int = 0
-    last_call: float | None = None
-
-    @property
-    def is_active(self) -> bool:
-        """True unless the job is ending."""
-        return not (self.is_outdated or self.task.done() or self.task.cancelling())
-
-    def stop(self) -> None:
-        """Cancel the job and stop its process. Repeated calls do nothing, so the cleanup is not interrupted."""
-        if not self.task.cancelling():
-            self.task.cancel()
-
-
-class Retries:
-    """The backoff of each failing release, and of all of a creator's releases together. Times are event loop times."""
-
-    def __init__(self) -> None:
-        self._releases: dict[bytes, tuple[int, float]] = {}
-        """For each failing release, the number of consecutive failures and the time of the next retry."""
-        self._failures = 0
-        """The consecutive failures of all releases together."""
-        self.resume_at = 0.0
-        """The time before which no release is retried."""
-
-    def __contains__(self, digest: bytes) -> bool:
-        return digest in self._releases
-
-    def backoff(self, digest: bytes) -> tuple[int, float]:
-        """Return the release's number of consecutive failures, and the time of its next attempt."""
-        return self._releases.get(digest, (0, 0.0))
-
-    def postpone(self, digest: bytes, reason: Reason, now: float) -> None:
-        """Lengthen the backoff of one release."""
-        failures = self.backoff(digest)[0] + 1
-        self._releases[digest] = failures, now + policy.retry_after_s(reason, failures)
-
-    def fail(self, digest: bytes, reason: Reason, now: float) -> None:
-        """Lengthen the backoff of the release, and that of the creator."""
-        self._failures += 1
-        if (excess := self._failures - policy.FREE_FAILURES) > 0:
-            self.resume_at = now + policy.retry_after_s(Reason.BUNDLE_UNAVAILABLE, excess)
-        self.postpone(digest, reason, now)
-
-    def succeed(self, digest: bytes) -> None:
-        """End the backoff of the release, and that of the creator."""
-        self.forget(digest)
-        self._failures = 0
-        self.resume_at = 0.0
-
-    def hasten(self, digest: bytes) -> None:
-        """Allow the release's next attempt at once, but keep its count of failures."""
-        if digest in self._releases:
-            self._releases[digest] = self._releases[digest][0], 0.0
-
-    def forget(self, digest: bytes) -> None:
-        """End the backoff of one release."""
-        self._releases.pop(digest, None)
 
 
 class CreatorState:
@@ -321,67 +211,3 @@ class CreatorState:
             return Reason.RELEASE_STORAGE_FAILED, f"{error.strerror}."
         self.log.error("unexpected error while handling a release", exc_info=error)
         return Reason.CODE_DOES_NOT_LOAD, f"{type(error).__name__} in the agent."
-
-
-@dataclass(slots=True)
-class StateDepths:
-    """Probes whether other chains' endpoints keep the state that a creator's deterministic handlers read.
-
-    A chain is probed until it passes, and only while a release needs it. The outcome changes only the state that the
-    agent reports. Calls are still served, because a handler may read less than its workflow declares.
-    """
-
-    source: ChainState | None
-    confirmations: int
-    configured: Collection[int]
-    """The IDs of the other chains that have an endpoint."""
-    _needs: dict[bytes, list[Need]] = field(default_factory=dict)
-    _problems: dict[Need, str] = field(default_factory=dict)
-    """The outcome of each chain's latest probe, which is empty if the chain passed."""
-    _has_need: asyncio.Event = field(default_factory=asyncio.Event)
-
-    def require(self, digest: bytes, depths: Mapping[int, int]) -> None:
-        """Record that a release may read these chains at a fixed block. The values are the ticks' `depth`, or 0."""
-        # A tick can be due up to one block time after the head block.
-        behind = {
-            chain_id: max(self.confirmations, depth + 1 if depth else 0) for chain_id, depth in depths.items()
-        }
-        needed = [(chain_id, behind[chain_id]) for chain_id in self.configured if chain_id in behind]
-        if self.source is not None and self._needs.get(digest) != needed:
-            self._needs[digest] = needed
-            self._has_need.set()
-
-    def retain(self, announced: Collection[bytes]) -> None:
-        """Forget the needs of withdrawn releases."""
-        self._needs = {digest: needed for digest, needed in self._needs.items() if digest in announced}
-
-    def reported(self, digest: bytes, state: ReleaseState) -> ReleaseState:
-        """Return the state to report. A release is ready only once all its chains have passed."""
-        if not state.is_ready:
-            return state
-        outcomes = [self._problems.get(need) for need in self._needs.get(digest, ())]
-        if any(outcomes):
-            return ReleaseState(ReleaseStatus.MISSING_ENDPOINT, ", ".join(filter(None, outcomes)))
-        return ReleaseState(ReleaseStatus.INSTALLING) if None in outcomes else state
-
-    async def run(self, chains: OtherChains, changed: asyncio.Event) -> None:
-        """Probe until cancelled, and set `changed` after each probe."""
-        while True:
-            self._has_need.clear()
-            for need in sorted(set[Need]().union(*self._needs.values())):
-                if self._problems.get(need) != "":
-                    self._problems[need] = await self._probe(chains, *need)
-                    changed.set()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(PROBE_RETRY_S if any(self._problems.values()) else None):
-                    await self._has_need.wait()
-
-    async def _probe(self, chains: OtherChains, chain_id: int, blocks: int) -> str:
-        chain = chains[chain_id].state
-        assert self.source is not None
-        try:
-            age_s = await pinned_read_age_s(self.source, blocks)
-            return "" if await keeps_state(chain, age_s) else f"chain {chain_id} with {age_s:.0f} s of state"
-        except HourglassError as error:
-            # The outcome is published, and an error's detail names the endpoint.
-            return f"chain {chain_id} could not be probed: {error.reason.code}"

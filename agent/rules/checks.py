@@ -29,7 +29,8 @@ from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.executions.resume_plan import ResumePlan
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
-from hourglass.secrets.redaction import ConfinedText, hide_paths, redact_for_publication
+from hourglass.secrets.host_paths import hide_paths
+from hourglass.secrets.redaction import ConfinedText, redact_for_publication
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD, round_at, round_leader
 from hourglass.workflow.execution.speculation import (

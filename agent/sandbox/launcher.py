@@ -3,7 +3,7 @@
 `agent.sandbox.confinement` writes the policy, as JSON. Before the script runs, the launcher reports to the agent in one
 msgpack message, which no author's code can have influenced. After any failure it exits without running the script.
 
-A policy with `is_waived` sets up only the imports and the working directory. See `agent.releases.opening`.
+A policy with `is_waived` sets up only the imports and the working directory. See `agent.releases.local_waiver`.
 """
 
 import _socket

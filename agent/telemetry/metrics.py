@@ -1,11 +1,9 @@
-"""The agent's Prometheus metrics, and the rate-limited log of the rejections and failures that they count."""
+"""The agent's Prometheus metrics."""
 
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 
-import structlog
 from prometheus_client.metrics_core import Metric as Family
 
 from agent.releases.policy import WAITING
@@ -13,11 +11,8 @@ from agent.releases.port import Releases
 from agent.sandbox.quota import MIB, Quota
 from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow
 from agent.slashing import notices
-from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
-from hourglass.common.logger import LogRateLimiter
 from hourglass.monitoring.metrics import CommonMetrics, Histogram, Metric, MetricType
-from hourglass.reasons import Fault, Reason
 from messages.types import (
     Attestation,
     HandoverRequest,
@@ -182,9 +177,6 @@ RESPONSE_KINDS = ("observation", "attestation", "refusal")
 STEP_NAMES = ("recall", "check", "condition", "ticks", "handler", "reduce", "sign", "publish")
 
 
-log = structlog.get_logger(__name__)
-
-
 def release_families(releases: Releases) -> Iterator[Family]:
     """Yield the metrics of the accepted creators' releases."""
     states = [(report.announcement, report.state.status) for report in releases.reports()]
@@ -260,38 +252,3 @@ class AgentMetrics:
         yield MESSAGES.with_samples({(kind,): self._messages[kind] for kind in RECEIVED_KINDS})
         yield RESPONSES.with_samples({(kind,): self._messages[kind] for kind in RESPONSE_KINDS})
         yield from self._steps.collect()
-
-
-@dataclass(slots=True)
-class RefusalLog:
-    """Counts and logs one agent's rejections and failures."""
-
-    counts: Counter[Reason] = field(default_factory=Counter)
-    repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
-
-    def record(
-        self,
-        reason: Reason,
-        detail: str,
-        slot: ObservationSlot | None = None,
-        subject: str | None = None,
-        advice: str = "",
-    ) -> None:
-        """Count and log a rejection. `slot` is the requested slot, and `subject` is the bus subject involved."""
-        self.counts[reason] += 1
-        phase_key = None if slot is None else (slot.execution_id, slot.phase_index)
-        times = self.repeated.count_if_due((reason, phase_key))
-        if not times:
-            return
-        # Reasons with no party at fault, such as a condition that does not hold yet, are logged at info level.
-        write_log = log.info if reason.fault is Fault.NOBODY else log.warning
-        write_log(
-            reason.summary,
-            reason=reason.code,
-            detail=detail,
-            advice=advice or reason.advice,
-            subject=subject,
-            execution=slot.execution_id.hex() if slot else None,
-            phase=slot.phase_index if slot else None,
-            times=times,
-        )

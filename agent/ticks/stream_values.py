@@ -19,7 +19,8 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.secrets.redaction import hide_paths, redact_for_publication
+from hourglass.secrets.host_paths import hide_paths
+from hourglass.secrets.redaction import redact_for_publication
 from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
 from hourglass.workflow.reducers.basic import Weighed, stake_weighted_median
 from hourglass.workflow.streams.alarms import is_alarm

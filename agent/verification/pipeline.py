@@ -40,8 +40,8 @@ from agent.rules.signing_times import (
 )
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.verification.waits import next_tick_time, plan_result_deferral, plan_speculation_deferral
-from hourglass.certificate.certificates import EcdsaOperatorTable
 from hourglass.certificate.certification import AnyTable, set_key_of
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.phase_certificates import CertifiedTick
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import TickScope

@@ -15,8 +15,9 @@ from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
 from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.port import Chain
 from hourglass.chain.tasks.as_phase import as_phase_started, task_signing_slot, task_to_phase_definition
+from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.port import LoggedTaskEvent, TaskMailbox
-from hourglass.chain.tasks.values import TaskIndex, TaskStatus
+from hourglass.chain.tasks.values import TaskStatus
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime

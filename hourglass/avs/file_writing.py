@@ -11,7 +11,7 @@ from hourglass.avs.history import REORG_MARGIN_BLOCKS
 from hourglass.avs.planning.discovery import list_modules
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
-from hourglass.bus.secured_bus import write_atomically
+from hourglass.bus.server_files import write_atomically
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig, TransactionsConfig
 from hourglass.settings.usage_errors import file_errors
 

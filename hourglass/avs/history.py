@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 
-from hourglass.bus.secured_bus import write_atomically
+from hourglass.bus.server_files import write_atomically
 from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block, require_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import current_holders, granted_pairs

@@ -22,7 +22,9 @@ import nats.js.errors
 from nats.aio.msg import Msg
 from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, DeliverPolicy
 
+from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.config import BusConfig
+from hourglass.bus.full_server import FullServerDetector
 from hourglass.bus.nats_client import (
     TRACEPARENT,
     TRANSIENT_REASONS,
@@ -47,12 +49,7 @@ from hourglass.bus.nats_connection import (
 )
 from hourglass.bus.nats_consumer import DurableConsumer, PullSubscription
 from hourglass.bus.nats_streams import NatsStreams
-from hourglass.bus.node_health import (
-    FullServerDetector,
-    NodeHealth,
-    earliest_certificate_expiry,
-    run_stream_repair,
-)
+from hourglass.bus.node_health import NodeHealth
 from hourglass.bus.permissions import (
     INBOX,
     Access,
@@ -74,6 +71,7 @@ from hourglass.bus.port import (
     StreamSpec,
     SubjectFilter,
 )
+from hourglass.bus.stream_repair import run_stream_repair
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 

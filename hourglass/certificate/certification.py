@@ -14,16 +14,14 @@ from typing import assert_never
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import find_invalid, verify, verify_all
-from hourglass.certificate.certificates import (
-    Certificate,
+from hourglass.certificate.certificates import Certificate, certify, verify_certificate
+from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signer, recover_signers
+from hourglass.certificate.ecdsa_table import (
     EcdsaCertificate,
     EcdsaOperatorTable,
-    certify,
     certify_ecdsa,
-    verify_certificate,
     verify_ecdsa_certificate,
 )
-from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signer, recover_signers
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.errors import PointError
 from hourglass.workflow.identifiers import Address, Digest, MessageHash, StakeWeight

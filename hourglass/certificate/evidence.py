@@ -17,10 +17,11 @@ from typing import assert_never
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import verify
-from hourglass.certificate.certificates import EcdsaOperatorTable, is_same_key
+from hourglass.certificate.certificates import is_same_key
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import certificate_digest, ecdsa_certificate_digest, message_hash
 from hourglass.certificate.ecdsa import recover_signer
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorInfo, OperatorTable, root_from_proof
 from hourglass.certificate.slots import ContractKind, Slot, is_single_result_round
 from hourglass.errors import PointError, RefusedError

@@ -9,10 +9,10 @@ from functools import lru_cache
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import COEFFICIENT_BYTES, verify_all
-from hourglass.certificate.certificates import EcdsaOperatorTable
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.phase_certificates import CertifiedTick, decode_bitmap
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached

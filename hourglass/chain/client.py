@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING
 
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.endpoints.advice import ErrorAdviceRpc
 from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.opening import create_head_notifier, open_endpoints, open_sending_endpoint
-from hourglass.chain.endpoints.rpc import ErrorAdviceRpc, isolated
+from hourglass.chain.endpoints.rpc import isolated
 from hourglass.chain.port import Block
 from hourglass.chain.reading.event_reader import EventReader
 from hourglass.chain.reading.handler_reads import HandlerReads

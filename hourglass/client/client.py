@@ -14,11 +14,12 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.urls import RPC_URL
 from hourglass.chain.transactions.spending import SpendingLimits
-from hourglass.client.execution import Execution, acting_connection, collect_batches, resolve_phase_index
+from hourglass.client.execution import Execution, resolve_phase_index
 from hourglass.client.progress import ClientProgress
 from hourglass.client.releases import ReleaseMethods
 from hourglass.client.reports import SignedReport, fetch_signed_report
 from hourglass.client.results import Cursor, Result, cursor_at_head, follow_results
+from hourglass.client.safe import acting_connection, collect_batches
 from hourglass.client.service import ServiceMethods
 from hourglass.client.web3_chain import open_web3_chain, resolve_account
 from hourglass.errors import ConfigError

@@ -1,36 +1,27 @@
-"""The client's handle for one execution, and the collection of a client's transactions into a Safe's batch."""
+"""The client's handle for one execution."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Trigger
 from hourglass.chain.executions.results import is_stale, read_phase_result
 from hourglass.chain.port import ExecutionView, PhaseView
+from hourglass.client.safe import acting_connection
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.operations.cancelling import cancel
 from hourglass.operations.connection import Connection
-from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.progress import Progress
-from hourglass.operations.safe.files import SafeBatch, write_batches
-from hourglass.operations.safe.sender import SafeAccount, SafeSender
-from hourglass.operations.safe.simulation import SafeSimulation
-from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.records.explanation import Explanation, explain_execution
-from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.handler.context import NoResultError
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.release import with_release
 
 T = TypeVar("T")
@@ -43,40 +34,6 @@ The endpoint may be lagging, or a reorg may have temporarily removed the executi
 EXPLANATION_TIMEOUT_S = 5.0
 """Seconds allowed for finding out why an execution failed or is stuck. A call can exceed its own timeout by this much.
 """
-
-
-_open_batch: ContextVar[tuple[Connection, Connection] | None] = ContextVar("open_batch", default=None)
-"""The connection whose batch the current task is building, and its counterpart that acts as the Safe."""
-
-
-def acting_connection(real: Connection) -> Connection:
-    """Return the connection for building and sending transactions: the Safe's inside a batch, otherwise `real`."""
-    batch = _open_batch.get()
-    return batch[1] if batch is not None and batch[0] is real else real
-
-
-@asynccontextmanager
-async def collect_batches(
-    real: Connection, network: NetworkConfig, safe: Address, folder: Path, progress: Progress
-) -> AsyncIterator[list[SafeBatch]]:
-    """Act as the Safe in the current task. On exit, write its batches and add them to the yielded list."""
-    if is_for_safe():
-        raise invalid_config_error(
-            f"Cannot start a batch for {safe} inside another batch. End the first `as_safe` block first."
-        )
-    batches: list[SafeBatch] = []
-    async with SafeSimulation.start(safe) as simulation:
-        chain = replace(real.chain, rpc=simulation.join(real.chain.rpc))
-        sender = SafeSender.for_network(chain, network, SafeAccount(safe), progress)
-        token = _open_batch.set((real, replace(real, chain=chain, sender=sender)))
-        try:
-            yield batches
-        finally:
-            _open_batch.reset(token)
-        written, failure = await write_batches(simulation, folder, progress)
-    batches += written
-    if failure is not None:
-        raise failure
 
 
 @dataclass(slots=True, eq=False)

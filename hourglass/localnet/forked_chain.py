@@ -14,9 +14,10 @@ from typing import Any
 
 from hourglass.chain.anvil.relay import fork_arguments, is_state_missing, serve_reads
 from hourglass.chain.contracts.create2 import FACTORY
+from hourglass.chain.endpoints.advice import RpcWrapper
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, RpcWrapper
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.errors import ChainError
 from hourglass.localnet.anvil import Anvil

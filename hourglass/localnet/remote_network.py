@@ -19,7 +19,8 @@ from typing import Any
 import yaml
 
 from hourglass.bus.permissions import Access
-from hourglass.bus.secured_bus import SEED, SETTINGS, BusMember, write_bus_config
+from hourglass.bus.secured_bus import SETTINGS, BusMember, write_bus_config
+from hourglass.bus.server_files import SEED
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.chain.transactions.account import Account

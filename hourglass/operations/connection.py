@@ -6,7 +6,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Self, TypeVar
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcWrapper
+from hourglass.chain.endpoints.advice import RpcWrapper
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError

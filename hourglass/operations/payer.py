@@ -10,7 +10,7 @@ from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address, deploy_if_missing
-from hourglass.chain.endpoints.rpc import Advise, with_error_advice
+from hourglass.chain.endpoints.advice import Advise, with_error_advice
 from hourglass.chain.transactions.account import SigningAccount
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender

@@ -21,8 +21,9 @@ from hourglass.chain.tasks.as_phase import (
     task_to_phase_view,
 )
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
+from hourglass.chain.tasks.open_tasks import TaskCreated, TaskVerified
 from hourglass.chain.tasks.port import LoggedTaskEvent, TaskMailbox
-from hourglass.chain.tasks.values import TaskCreated, TaskVerified, TaskView
+from hourglass.chain.tasks.values import TaskView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt

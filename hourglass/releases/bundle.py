@@ -1,13 +1,8 @@
-"""A validated bundle, its conversion from and to bytes and files, and the atomic creation of folders.
-
-A staged folder is either complete or absent, even after a power failure."""
+"""A validated bundle, and its conversion from and to bytes and files."""
 
 import hashlib
 import re
-import shutil
-import tempfile
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -19,50 +14,9 @@ from hourglass.releases.archive import read_archive, write_archive
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES
 from hourglass.releases.manifest import MANIFEST_PATH, Manifest
 from hourglass.releases.paths import check_distinct, check_path, check_source
+from hourglass.releases.staging import staged
 from hourglass.releases.text import quoted
-from hourglass.runtime.disk_sync import sync_tree
 from hourglass.settings.usage_errors import invalid_config_error
-
-STAGING_PREFIX = ".staging-"
-"""The name prefix of temporary folders that are still being written. A killed process can leave such a folder behind.
-It is safe to delete.
-"""
-
-
-class Staging:
-    """A temporary folder in which files are prepared. `commit` moves the finished files to `destination`."""
-
-    def __init__(self, destination: Path) -> None:
-        destination.parent.mkdir(parents=True, exist_ok=True)
-        self._destination = destination
-        self.scratch = Path(tempfile.mkdtemp(prefix=STAGING_PREFIX, dir=destination.parent))
-        """The temporary folder. It contains the `content` folder and any working files."""
-        self.content = self.scratch / "content"
-        self.content.mkdir()
-
-    def flush(self, checkpoint: Callable[[], None] = lambda: None) -> None:
-        """Write the content to disk. `checkpoint` runs before each file, and may raise to abort."""
-        sync_tree(self.content, checkpoint)
-
-    def commit(self) -> None:
-        """Move the content to the destination. Raises OSError if the destination is not empty."""
-        self.content.rename(self._destination)
-
-    def discard(self) -> None:
-        """Delete whatever was not committed."""
-        shutil.rmtree(self.scratch, ignore_errors=True)
-
-
-@contextmanager
-def staged(destination: Path) -> Iterator[Path]:
-    """Yield an empty folder that becomes `destination` if the block succeeds."""
-    staging = Staging(destination)
-    try:
-        yield staging.content
-        staging.flush()
-        staging.commit()
-    finally:
-        staging.discard()
 
 
 @dataclass(frozen=True, slots=True)

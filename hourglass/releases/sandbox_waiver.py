@@ -6,7 +6,7 @@ chain therefore cannot decide what runs unconfined. A folder that only the user 
 1. `hourglass dev` and `hourglass avs rehearse` create the folder if the system has no sandbox.
 2. `release publish` to the local chain adds an empty file, named after the digest. The command has already run that
    project's code with the user's permissions.
-3. The user's agents on the local chain run only those digests unconfined. See `agent.releases.opening`.
+3. The user's agents on the local chain run only those digests unconfined. See `agent.releases.local_waiver`.
 """
 
 import os

@@ -19,11 +19,12 @@ from hourglass.reasons import Reason
 from hourglass.releases.abi_files import bundle_path, find_abi_uses
 from hourglass.releases.archive import entry_size
 from hourglass.releases.config import ReleaseConfig
+from hourglass.releases.key_detection import KEY_FILES, key_in
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES, MAX_PATH_DEPTH
 from hourglass.releases.lock_files import LOCK_FILES, REQUIREMENTS, Lock, parse_lock
 from hourglass.releases.manifest import FIRST_FORMAT, THIRD_FORMAT
 from hourglass.releases.paths import check_path
-from hourglass.releases.patterns import KEY_FILES, Patterns, key_in
+from hourglass.releases.patterns import Patterns
 from hourglass.releases.text import quoted
 
 ALWAYS_INCLUDED = (PROJECT, ADDRESSES)

@@ -16,7 +16,7 @@ import msgpack
 
 from hourglass.bls.curve import G1_BYTES, G2_BYTES, G1Point, G2Point
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certificates import EcdsaOperator, EcdsaOperatorTable
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, DecodeError, DefinitionError

@@ -22,7 +22,8 @@ from yarl import URL
 
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.runtime.bounded_connector import BoundedConnector, NoTunnelError
+from hourglass.runtime.bounded_connector import BoundedConnector
+from hourglass.runtime.proxy import send_through
 from hourglass.workflow.handler.permissions import covers
 
 Resolve = Callable[[str], Awaitable[Sequence[str]]]
@@ -61,8 +62,6 @@ HOST_NAME = re.compile(r"(?:[a-z0-9_-]{1,63}\.)*(?!(?:\d+|0x[0-9a-f]*)\Z)[a-z0-9
 addresses.
 """
 UNSAFE_CHARACTER = re.compile(r"[\x00-\x20\x7f]")
-FORBIDDEN = 403
-PROXY_AUTHENTICATION_REQUIRED = 407
 INTERNAL_NAME = re.compile(r"[^.]+|.*\.(?:localhost|localdomain|local|internal|arpa|corp|home|lan|svc)")
 """Matches names that no public server has: single labels, and the domains of private networks (RFC 6761, 6762 and
 8375), of clouds' metadata services and of Kubernetes. A proxy would resolve them inside its own network.
@@ -292,35 +291,3 @@ def _ip_address_of(host: str) -> IPv4Address | IPv6Address | None:
 
 def _forbidden(detail: str) -> RefusedError:
     return RefusedError(Reason.ADDRESS_FORBIDDEN, detail)
-
-
-async def send_through(
-    proxy: URL, host: str, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
-) -> aiohttp.ClientResponse:
-    """Send an HTTPS request through a CONNECT tunnel, so that the proxy's credentials never travel to `host`.
-
-    Raises:
-        RefusedError: The proxy opened no tunnel. The author may read the message, so it neither names the proxy nor
-            quotes its response.
-    """
-    assert request.is_ssl(), "the guard allows plain HTTP only to private hosts, which bypass the proxy"
-    request.update_proxy(proxy, None, None)
-    request.server_hostname = host  # in a tunnel, aiohttp would keep a trailing dot
-    try:
-        return await send(request)
-    except aiohttp.ClientHttpProxyError as error:
-        if error.status == FORBIDDEN:
-            raise RefusedError(Reason.HOST_NOT_ALLOWED, f"The operator's proxy refuses {host}.") from None
-        problem = (
-            "needs other credentials"
-            if error.status == PROXY_AUTHENTICATION_REQUIRED
-            else f"returned status {error.status}"
-        )
-    except NoTunnelError:
-        problem = "opened no tunnel"
-    except aiohttp.ClientConnectorError as error:
-        if (error.host, error.port) != (proxy.raw_host, proxy.port):
-            raise
-        is_tls = isinstance(error, aiohttp.ClientSSLError)
-        problem = "failed its TLS handshake" if is_tls else "cannot be reached"
-    raise RefusedError(Reason.HTTP_UNREACHABLE, f"{host}: the operator's proxy {problem}.")

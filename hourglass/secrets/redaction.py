@@ -2,9 +2,8 @@
 
 `redact` removes the values in `hourglass.secrets.known`. Text for other parties also passes through the patterns of
 `redact_for_publication`, because a handler may have secrets that the node does not know, such as a session token. The
-patterns
-err on the side of removing too much. Outside URLs, 0x-prefixed hexadecimal values are kept, since they are addresses
-and hashes.
+patterns err on the side of removing too much. Outside URLs, 0x-prefixed hexadecimal values are kept, since they are
+addresses and hashes.
 """
 
 import json
@@ -48,18 +47,6 @@ NAMED_CREDENTIAL = re.compile(
 """Matches named credentials such as `api_key=…`, `"password": "…"` and `Authorization: Bearer …`."""
 TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]*?\d){2})[\w-]{20,}")
 """Matches likely tokens: at least 20 characters that include letters and two or more digits."""
-
-
-SYSTEM_FOLDERS = "home|root|Users|Volumes|private|srv|opt|var|tmp|usr|etc|mnt|media|run|data|app|nix|snap"
-# Third parties choose these texts, so each alternative takes linear time.
-ABSOLUTE_PATH = re.compile(
-    rf"""(?<=['"])/[^'"/\n]+/[^'"\n]*(?=['"])
-    |(?<![^\s(\[=,`])(?<!url:\ )/(?:(?:{SYSTEM_FOLDERS})/[^\s'"`,:;()\]]*|[^\s'"`,:;()\[\]=]+\.(?:py|so)\b)""",
-    re.VERBOSE,
-)
-"""Matches a quoted absolute path, or a bare one that is clearly a file's and not a URL's."""
-HOME_DEPTH = 2
-"""The depth of a home folder, whose name is the user's."""
 
 
 class ConfinedText(str):
@@ -178,27 +165,3 @@ def _is_host(text: str) -> bool:
     host = HOST.match(text)
     # Allow trailing punctuation from the surrounding message, as in `…example.com:` or `…example.com),`.
     return host is not None and PORT.fullmatch(text[host.end() :].rstrip(").,;:]}")) is not None
-
-
-def make_relative(text: str, folders: Iterable[str]) -> str:
-    """Rewrite the paths inside these folders as relative paths."""
-    roots = sorted({folder.rstrip("/") for folder in folders} - {""}, key=len, reverse=True)
-    present = [re.escape(root) for root in roots if root in text]
-    if not present:
-        return text
-    pattern = rf"(?<![\w.-])(?:{'|'.join(present)})(?:(/)|(?![\w-]))"
-    return re.sub(pattern, lambda path: "" if path[1] else ".", text)
-
-
-def hide_paths(text: str) -> str:
-    """Replace the folders of each absolute path with an ellipsis.
-
-    This guards text for other parties against accidents only: code can read its own path, and encode it.
-    """
-    return ABSOLUTE_PATH.sub(_hide_folders, text)
-
-
-def _hide_folders(path: re.Match[str]) -> str:
-    parts = path[0].strip("/").split("/")
-    is_file = len(parts) > HOME_DEPTH or ("." in parts[-1] and parts[0] not in ("home", "Users"))
-    return f"{REDACTED}/{parts[-1]}" if is_file else REDACTED

@@ -13,7 +13,8 @@ from pydantic import BaseModel, BeforeValidator
 from hourglass.common.amounts import parse_number
 from hourglass.settings.model_fields import SettingPath, annotation_at, format_safe_path, iter_setting_values
 from hourglass.settings.quantities import parse_amount, parse_duration_with_unit, parse_stake
-from hourglass.settings.raw_settings import RawSettings, iter_leaves, variable_name
+from hourglass.settings.raw_settings import RawSettings, iter_leaves
+from hourglass.settings.variables import variable_name
 
 VARIABLE_REFERENCE = re.compile(r"\$\{|\$\([A-Z_]+\)|[/=:]\$[A-Z_]{3}|^\$[A-Z_]+(?:/|$(?<=_URL))")
 """Matches `${NAME}`, Kubernetes' `$(NAME)`, and a shell's `$NAME` as a URL or in one. Others name contracts."""

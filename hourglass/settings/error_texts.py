@@ -16,13 +16,8 @@ from hourglass.settings.model_fields import (
     section_model,
     suggest_setting,
 )
-from hourglass.settings.raw_settings import (
-    NESTING_SEPARATOR,
-    FileLocation,
-    RawSettings,
-    iter_strings,
-    variable_name,
-)
+from hourglass.settings.raw_settings import FileLocation, RawSettings, iter_strings
+from hourglass.settings.variables import NESTING_SEPARATOR, variable_name
 
 MAX_REPORTED_ERRORS = 10
 """Maximum number of invalid settings reported at once."""

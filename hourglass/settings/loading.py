@@ -2,7 +2,7 @@
 
 import os
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
@@ -13,9 +13,9 @@ from pydantic import BaseModel, ValidationError
 from hourglass.common.logger import Logger
 from hourglass.common.terminal_text import WarningLine
 from hourglass.errors import ConfigError
-from hourglass.secrets.files import decode_text, is_world_accessible
+from hourglass.secrets.files import decode_text
 from hourglass.settings.doubts import find_doubts
-from hourglass.settings.model_fields import SettingPath, iter_setting_values, setting_name
+from hourglass.settings.model_fields import SettingPath
 from hourglass.settings.raw_settings import FileLocation, RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.settings.yaml_text import YamlText, YamlTextError
@@ -26,19 +26,6 @@ DISABLE_PLUGINS_ENV_VAR = "PYDANTIC_DISABLE_PLUGINS"
 MAX_REMEMBERED_WARNINGS = 256
 
 log = Logger()
-SECRET_FILE_SETTINGS = frozenset(
-    {
-        "file",
-        "password_file",
-        "api_key_file",
-        "client_key_file",
-        "key_file",
-        "credentials_file",
-        "nkey_seed_file",
-        "headers_file",
-        "token_file",
-    }
-)
 
 
 def load_settings(path: Path, model: type[Model]) -> Model:
@@ -155,31 +142,3 @@ def _settings_error(sentences: list[str]) -> ConfigError:
     return invalid_config_error(
         sentences[0] if len(sentences) == 1 else "\n- ".join(("Several settings are wrong:", *sentences))
     )
-
-
-def referenced_files(settings: BaseModel, names: Collection[str]) -> list[Path]:
-    """Return the file paths stored in the settings with the given names. All sections are searched, and duplicates are
-    removed.
-    """
-    files = ((path, value) for path, value in iter_setting_values(settings) if isinstance(value, Path))
-    return sorted({file for path, file in files if setting_name(path) in names})
-
-
-def exposed_secrets(settings: BaseModel) -> Iterator[Path]:
-    """Yield the unencrypted secret files that all users can read or write."""
-    for path in referenced_files(settings, SECRET_FILE_SETTINGS):
-        try:
-            if is_world_accessible(path) and not _is_keystore(path):
-                yield path
-        except OSError:
-            continue  # the code that needs the file reports the error
-
-
-def chmod_command(path: Path) -> str:
-    """Return the shell command that removes other users' access to the file."""
-    return f"chmod o-rwx {path}"
-
-
-def _is_keystore(path: Path) -> bool:
-    with path.open("rb") as file:
-        return file.read(1) == b"{"

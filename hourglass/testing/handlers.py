@@ -9,7 +9,7 @@ from typing import Any
 from agent.handlers import encode_stream_tick, require_max_size, require_value_size
 from agent.performers.python_worker import encode_result
 from agent.reading.read_limits import ReadBudget
-from hourglass.certificate.keyed_reduction import KeyAgreement, quorum_weights
+from hourglass.certificate.key_agreement import KeyAgreement, quorum_weights
 from hourglass.certificate.slots import ContractKind
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.testing.argument_checks import (

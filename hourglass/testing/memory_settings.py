@@ -9,7 +9,7 @@ from agent.config import AgentConfig
 from agent.signer.signer import OperatorKeys
 from aggregator.config import AggregatorConfig
 from hourglass.avs.membership.joined_settings import joined_agent_chain
-from hourglass.certificate.certificates import EcdsaOperator
+from hourglass.certificate.ecdsa_table import EcdsaOperator
 from hourglass.certificate.operator_table import Operator
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.task_rules import MAILBOX

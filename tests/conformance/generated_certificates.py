@@ -16,9 +16,10 @@ from support.chain.own_verifiers import (
 )
 
 from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, G1Point, G2Point
-from hourglass.certificate.certificates import Certificate, EcdsaCertificate, NonSignerWitness
+from hourglass.certificate.certificates import Certificate, NonSignerWitness
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES, address_of, sign_digest
+from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.certificate.operator_table import OperatorInfo, OperatorTable
 from hourglass.localnet.deployment import LOCAL_AVS
 from hourglass.workflow.identifiers import (

@@ -12,9 +12,10 @@ from typing import Any
 from support import samples
 
 from hourglass.bls.signatures import sign
-from hourglass.certificate.certificates import EcdsaOperator, EcdsaOperatorTable, certify, certify_ecdsa
+from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa import sign_digest
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding import abi

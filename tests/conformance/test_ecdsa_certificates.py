@@ -5,7 +5,9 @@ from typing import Any
 import pytest
 from support.vectors import load, raw
 
-from hourglass.certificate.certificates import (
+from hourglass.certificate.digests import ecdsa_domain_separator
+from hourglass.certificate.ecdsa import address_of, sign_digest
+from hourglass.certificate.ecdsa_table import (
     ECDSA_CERTIFICATE_ABI,
     EcdsaCertificate,
     EcdsaOperator,
@@ -13,8 +15,6 @@ from hourglass.certificate.certificates import (
     certify_ecdsa,
     verify_ecdsa_certificate,
 )
-from hourglass.certificate.digests import ecdsa_domain_separator
-from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.errors import RefusedError
 from hourglass.workflow.identifiers import (
     Address,

@@ -22,7 +22,7 @@ from support.servers.served_signer import move_keys_out
 from support.servers.webhook_receiver import TOKEN, Pager, open_pager
 from support.waiting import TIMEOUT_S, eventually
 
-from hourglass.bus.secured_bus import ServerFiles
+from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.topology import Server, Topology
 from hourglass.chain.client import EvmChain
 from hourglass.checks.node.checks import run_checks

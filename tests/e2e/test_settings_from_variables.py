@@ -15,7 +15,7 @@ from hourglass.errors import ConfigError
 from hourglass.localnet.nats_server import free_port
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.project.contract_addresses import CHAIN
-from hourglass.settings.raw_settings import PREFIX, variable_name
+from hourglass.settings.variables import PREFIX, variable_name
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

@@ -20,7 +20,8 @@ from support.nodes.local_network_driver import (
 from hourglass.avs.direct.local_tables import TaskTerms
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
-from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified, TaskView
+from hourglass.chain.tasks.open_tasks import TaskVerified
+from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local

@@ -23,7 +23,7 @@ from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.ecdsa import address_of
-from hourglass.chain.anvil.process import find_anvil
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.account import Account

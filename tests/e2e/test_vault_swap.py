@@ -17,7 +17,7 @@ from support.released_code import run_released, unpack_release
 from support.waiting import TIMEOUT_S, eventually
 from typer.testing import CliRunner
 
-from hourglass.chain.anvil.process import find_anvil
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault

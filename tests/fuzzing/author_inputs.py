@@ -12,7 +12,8 @@ from support.cases.ecdsa import EcdsaCase, ecdsa_table_of
 from support.cases.triggers import DEPENDENCIES, TriggerCases
 
 from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, G1Point, G2Point
-from hourglass.certificate.certificates import Certificate, EcdsaCertificate
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.errors import PointError
 from hourglass.workflow.conditions.trigger_conditions import TriggerConditionType, TriggerError
 from hourglass.workflow.conditions.trigger_encoding import decode as decode_trigger

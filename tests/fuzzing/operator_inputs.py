@@ -20,7 +20,7 @@ from hourglass.cli.devkit.call import parse_call
 from hourglass.cli.devkit.context import read_context
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, read_keystore, write_keystore
-from hourglass.keystores.encryption import read_ethereum_keystore, write_ethereum_keystore
+from hourglass.keystores.ethereum import read_ethereum_keystore, write_ethereum_keystore
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.settings.loading import check_settings, parse_raw_settings
 from hourglass.settings.raw_settings import RawSettings

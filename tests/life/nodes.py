@@ -21,7 +21,8 @@ from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.meters import MemoryMeters
 from hourglass.testing.fakes.chain.own_verifier import MemoryVerifier
-from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
 from hourglass.testing.mock_http import mock_egress

@@ -28,7 +28,8 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
-from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.streams.series import interval_of
 from life import money, oracle
 from life.author import ACCOUNT

@@ -23,7 +23,8 @@ from hourglass.extensions.services.sources import ServiceSources
 from hourglass.testing.fakes.chain.chain import MemoryChain, read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
-from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 
 TOKEN = "the token of the simulated console"
 FIXED_PAGES = tuple(f"/console/{name}" for name in ("", "tasks", "streams", "schedules", "operators"))

@@ -38,9 +38,10 @@ from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
-from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import (
     agent_settings,

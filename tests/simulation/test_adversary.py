@@ -8,16 +8,14 @@ import msgpack
 import pytest
 
 from hourglass.devtools.simulator import workloads
-from hourglass.devtools.simulator.adversary.moves import (
+from hourglass.devtools.simulator.adversary.moves import Mutation, MutationKind, Mutator
+from hourglass.devtools.simulator.adversary.schema import (
     AbsentValue,
     Binary,
     Choice,
     Integer,
     Layout,
     ListOf,
-    Mutation,
-    MutationKind,
-    Mutator,
     Row,
     Tables,
     Text,

@@ -7,8 +7,8 @@ from support.chain.tick_certificates import tick_to_certificate
 from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Series, Workflow, median
-from hourglass.certificate.certificates import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.certification import verify_certificate_for_curve
+from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.ticks import TickScope, has_quorum, verify_tick_signatures
 from hourglass.testing.network import MemoryNetwork, memory_network

@@ -13,6 +13,7 @@ from aggregator.attempt.tree_recovery import TreeRecovery
 from aggregator.streams.latest import Streams
 from hourglass import Context, Workflow
 from hourglass.certificate import keyed_reduction
+from hourglass.certificate.key_agreement import KeyAgreement
 from hourglass.cli.executions.export import record
 from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
@@ -139,7 +140,7 @@ def test_the_oracle_accepts_a_narrow_tolerance_and_catches_its_absence(
     monkeypatch.setattr(workflows, "keyed_workflow", lambda: narrow)
     assert simulate(LIES, HOSTILE_SEEDS[0]).violations == ()
     assert served
-    monkeypatch.setattr(keyed_reduction.KeyAgreement, "find_unsupported", lambda *_: [])
+    monkeypatch.setattr(KeyAgreement, "find_unsupported", lambda *_: [])
     violations = (violation for seed in HOSTILE_SEEDS for violation in simulate(LIES, seed).violations)
     assert any("within the tolerance" in violation for violation in violations)
 

@@ -34,8 +34,9 @@ from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES, renewal_account_address
-from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.handler.chain_reads import ContractError

@@ -27,8 +27,8 @@ from hourglass.records.stream_health import describe_problems
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
-from hourglass.testing.fakes.chain.schedules import MemoryRenewals
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.workflow.identifiers import OperatorSetId
 

@@ -11,7 +11,7 @@ import pytest
 
 from aggregator.sources import phases
 from hourglass.devtools.simulator import network
-from hourglass.devtools.simulator.oracle.ticks import OUTCOME_LABELS
+from hourglass.devtools.simulator.oracle.alarms import OUTCOME_LABELS
 from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import simulate
 from hourglass.workflow.streams import series

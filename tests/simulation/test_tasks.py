@@ -6,8 +6,9 @@ import pytest
 from support.waiting import on_virtual_time
 
 from hourglass import Context, TaskContext, Workflow
+from hourglass.chain.tasks.open_tasks import TaskVerified
 from hourglass.chain.tasks.port import LoggedTaskEvent
-from hourglass.chain.tasks.values import TaskStatus, TaskVerified
+from hourglass.chain.tasks.values import TaskStatus
 from hourglass.testing.fakes.bus import Faults
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.network import MemoryNetwork, memory_network

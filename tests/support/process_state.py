@@ -14,7 +14,7 @@ from types import ModuleType
 import hourglass
 from hourglass.project.contract_addresses import _returned_addresses, requested_contracts
 from hourglass.project.contract_objects import loaded_abis, loaded_declarations, requested_abi_files
-from hourglass.project.workflow_files import executed_files
+from hourglass.project.executed_files import executed_files
 
 REPOSITORY = Path(hourglass.__file__).parents[1]
 REGISTRIES = (_returned_addresses, requested_contracts, loaded_abis, loaded_declarations, requested_abi_files)

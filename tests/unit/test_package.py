@@ -16,7 +16,7 @@ from support.machines.wheels import build_wheel, copy_source, package_files
 from typer.testing import CliRunner
 
 import hourglass
-from hourglass.chain.anvil.process import INTEGRITY, VERSION
+from hourglass.chain.anvil.installation import INTEGRITY, VERSION
 from hourglass.cli.app import app
 
 

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 from support.process_state import REGISTRIES, REPOSITORY, STATEFUL_CACHES, isolated
 
-from hourglass.project.workflow_files import executed_files, load_for_handlers, load_workflow
+from hourglass.project.executed_files import executed_files
+from hourglass.project.workflow_files import load_for_handlers, load_workflow
 from hourglass.secrets.files import read_secret_variable
 
 WORKFLOW = """

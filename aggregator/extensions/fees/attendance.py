@@ -12,8 +12,8 @@ from aggregator.extensions.fees.returns import Returns
 from aggregator.extensions.fees.signers import find_phase_participants, find_returning_operators
 from aggregator.extensions.fees.stream_record import StreamRecord
 from aggregator.session_driver import SessionDependencies
-from hourglass.certificate.certificates import EcdsaOperatorTable
 from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import Member
 from hourglass.chain.fees.pools import DAY_S, Pool, PoolTable, StreamId
 from hourglass.chain.fees.vault_reader import VaultEvent

@@ -13,7 +13,8 @@ from aggregator.config import AggregatorConfig
 from aggregator.console.node_data import ConsoleData
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.initiators import EvmInitiators
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcWrapper, isolated
+from hourglass.chain.endpoints.advice import RpcWrapper
+from hourglass.chain.endpoints.rpc import RpcConnection, isolated
 from hourglass.chain.tables.acceptance import TableChecker
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HourglassError

@@ -16,7 +16,8 @@ from hourglass.certificate.certification import AnyTable, signers_of
 from hourglass.certificate.phase_certificates import PhaseCertificate, decode_bitmap
 from hourglass.certificate.slots import ObservationSlot, Slot, report_slot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.certificate.stream_proofs import FeedSource, StreamProof, SubmittedTick, find_ticks
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick, find_ticks
 from hourglass.certificate.ticks import TickScope, decode_alarm_tick, has_quorum, verify_tick_signatures
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, declare_functions

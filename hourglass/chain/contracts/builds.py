@@ -5,16 +5,16 @@ ABI and bytecode of every released build, under the first release that had it.
 """
 
 import json
-import re
 from dataclasses import dataclass
-from functools import cache, lru_cache
+from functools import cache
 from importlib import resources
 from typing import Any
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import Contract, load_contract, read_contract
-from hourglass.workflow.identifiers import WORD_BYTES, Address
+from hourglass.workflow.identifiers import Address
 
 PACKAGE = resources.files("hourglass.chain")
 GUARDED_FEEDS = ("GuardedPriceFeed", "GuardedStreamFeed", "KeyedFeed")
@@ -22,11 +22,6 @@ FIRST_HALTING_RELEASE = "2766dd98"
 """Commands keep the guarded feeds of this release and later ones, because readers have their addresses."""
 CREATED_BY_CONSTRUCTOR = {"Schedules": ("timedSchedule", "eventSchedule")}
 """Getters of the contracts that a constructor creates. Two builds may differ only in the code of those contracts."""
-PUSH1 = 0x60
-PUSH32 = 0x7F
-PLACEHOLDER = bytes(WORD_BYTES)
-PREFIX_BYTES = 16
-"""Length of the code prefix used for searching. The prefix is part of the function dispatcher and has no immutables."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,39 +133,3 @@ async def find_earlier_deployments(chain: EvmChain, name: str, *arguments: Any) 
     """
     addresses = {build: build.create2_address(*arguments) for build in reversed(builds_of(name)[:-1])}
     return {build: address for build, address in addresses.items() if await chain.has_code(address)}
-
-
-def creates(creation_code: bytes, runtime_code: bytes) -> bool:
-    """Return True if the creation code contains this runtime code, whatever the values of its immutables.
-
-    The compiler appends no metadata and writes each immutable as the operand of a PUSH32, which is zero in creation
-    code.
-    """
-    if len(runtime_code) < PREFIX_BYTES:
-        return False
-    # Runtime code follows its constructor's code, which ends with INVALID.
-    beginning = re.escape(b"\xfe" + runtime_code[:PREFIX_BYTES])
-    candidates = (creation_code[match.start() + 1 :] for match in re.finditer(beginning, creation_code))
-    return any(_starts_with_code(candidate, runtime_code) for candidate in candidates)
-
-
-def _starts_with_code(template: bytes, runtime_code: bytes) -> bool:
-    expected = bytearray(runtime_code)
-    for operand in _word_operands(runtime_code):
-        if template[operand] == PLACEHOLDER:
-            expected[operand] = PLACEHOLDER
-    return template.startswith(expected)
-
-
-@lru_cache(maxsize=4)
-def _word_operands(code: bytes) -> tuple[slice, ...]:
-    """Return the positions of the operands of PUSH32."""
-    operands = []
-    position = 0
-    while position < len(code):
-        opcode = code[position]
-        start = position + 1
-        position = start + (opcode - PUSH1 + 1 if PUSH1 <= opcode <= PUSH32 else 0)
-        if opcode == PUSH32 and position <= len(code):
-            operands.append(slice(start, position))
-    return tuple(operands)

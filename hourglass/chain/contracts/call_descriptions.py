@@ -16,8 +16,8 @@ from hourglass.chain.calls import Call, CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import identify_creation_code
 from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address
+from hourglass.chain.contracts.phase_guard import PHASE_GUARD, parse_phase_guard
 from hourglass.chain.contracts.roles import role_name
-from hourglass.chain.contracts.safe import PHASE_GUARD, parse_phase_guard
 from hourglass.chain.contracts.schedule_marks import describe_mark
 from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.encoding.catalogue import CatalogueFunction, Parameter, find_function

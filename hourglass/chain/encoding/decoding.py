@@ -6,8 +6,8 @@ from functools import cache, lru_cache
 from typing import Any, get_args
 
 from hourglass.chain.encoding.codec import Contract
+from hourglass.chain.encoding.log_bloom import read_bloom
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
-from hourglass.common.keccak import keccak
 from hourglass.workflow.definition import (
     FailurePolicy,
     PhaseDefinition,
@@ -45,9 +45,6 @@ EVENT_CACHE_SIZE = 512
 """Size of the cache of decoded events. An aggregator sees each event several times: in its block, in a receipt, and
 when blocks are read again.
 """
-
-BLOOM_BITS = 2_048
-"""The size of a header's Bloom filter. Each address and topic sets three of its bits (Yellow Paper, 4.4.1)."""
 
 
 def decode_block(header: Json) -> Block:
@@ -256,29 +253,6 @@ def format_contract_error(error: str, fields: Sequence[object]) -> str:
 
 def _from_hex(text: str) -> bytes:
     return bytes.fromhex(text[2:])
-
-
-def may_have_events(bloom: int, emitter: Address) -> bool:
-    """Return False if the Bloom filter proves that the contract emitted no events in the block. True proves nothing."""
-    mask = _bloom_mask(emitter)
-    return bloom & mask == mask
-
-
-def read_bloom(bloom: object) -> int:
-    """Parse a header's `logsBloom`. Returns 0 if it is missing or invalid, as on some chains."""
-    try:
-        return int(bloom, 16) if isinstance(bloom, str) else 0
-    except ValueError:
-        return 0
-
-
-@cache
-def _bloom_mask(emitter: Address) -> int:
-    digest = keccak(bytes(emitter))
-    mask = 0
-    for start in (0, 2, 4):
-        mask |= 1 << int.from_bytes(digest[start : start + 2], "big") % BLOOM_BITS
-    return mask
 
 
 def rollup_fee(raw_receipt: dict[str, Any]) -> int:

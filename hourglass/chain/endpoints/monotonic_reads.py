@@ -11,9 +11,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from hourglass.chain.endpoints.advice import RpcWrapper
 from hourglass.chain.endpoints.one_reading import share_response
 from hourglass.chain.endpoints.pacing import Pacer
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, RpcWrapper
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.loop_time import loop_time

@@ -15,7 +15,8 @@ from math import inf
 from random import Random
 from typing import Any
 
-from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection, RpcRefusedError, RpcWrapper
+from hourglass.chain.endpoints.advice import RpcWrapper
+from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection, RpcRefusedError
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.logger import Logger
 

@@ -1,10 +1,9 @@
-"""The interface of JSON-RPC endpoints, the exceptions for JSON-RPC errors and rate limits, and their remedies."""
+"""The interface of JSON-RPC endpoints, and the exceptions for JSON-RPC errors and rate limits."""
 
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol, runtime_checkable
 
@@ -22,10 +21,9 @@ from hourglass.chain.endpoints.provider_errors import (
 )
 from hourglass.chain.endpoints.urls import mask_url, redact_secrets
 from hourglass.errors import ChainError
-from hourglass.reasons import PROVIDER_LIMIT_REASONS, Reason
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES
 
-Advise = Callable[[Reason], str]
 answered_by: ContextVar[str | None] = ContextVar("answered_by", default=None)
 """The URL of the pool's endpoint that alone gave the task's last result or refusal."""
 
@@ -44,17 +42,6 @@ class RpcConnection(Protocol):
         Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
         """
         ...
-
-
-class RpcWrapper:
-    """The base of a connection that forwards its requests to another."""
-
-    rpc: RpcConnection
-
-    @property
-    def url(self) -> str:
-        """The wrapped endpoint's URL."""
-        return self.rpc.url
 
 
 @runtime_checkable
@@ -168,35 +155,3 @@ def _parse_revert_data(data: object) -> bytes:
     """Parse revert data. Returns empty bytes if it is not hexadecimal, because some endpoints put error text there."""
     match = REVERT_DATA.fullmatch(data) if isinstance(data, str) else None
     return b"" if match is None or len(match[1]) % 2 else bytes.fromhex(match[1])
-
-
-def archive_advice(reason: Reason) -> str:
-    """Return the remedy for an error of the endpoints in `chain.eigenlayer`."""
-    if reason in PROVIDER_LIMIT_REASONS:
-        limit = "rate limit" if reason is Reason.RATE_LIMITED else "allowance"
-        return f"Raise the {limit} with the provider of `chain.eigenlayer.rpc_url`, or use another provider."
-    return reason.advice.replace("`chain.rpc_url`", "`chain.eigenlayer.rpc_url`")
-
-
-@contextmanager
-def with_error_advice(advise: Advise) -> Iterator[None]:
-    """Replace the default remedy, which refers to the source chain, of any ChainError raised inside the block."""
-    try:
-        yield
-    except ChainError as error:
-        if error.advice == error.reason.advice:
-            error.advice = advise(error.reason)
-        raise
-
-
-@dataclass(frozen=True, slots=True)
-class ErrorAdviceRpc(RpcWrapper):
-    """Wraps an RPC connection so that its errors carry the remedies returned by `advise`."""
-
-    rpc: RpcConnection
-    advise: Advise
-
-    async def request(self, method: str, *parameters: Any) -> Any:
-        """Send a JSON-RPC request and return its result. Raises the same errors as `RpcConnection.request`."""
-        with with_error_advice(self.advise):
-            return await self.rpc.request(method, *parameters)

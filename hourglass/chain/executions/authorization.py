@@ -7,18 +7,17 @@ reject.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Protocol
 
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.kept_authority import Judges, objection_to_sources, read_guard
 from hourglass.chain.executions.resume_plan import Objection, PastExecution
 from hourglass.chain.executions.resuming import ResumeAccounts, Resumes, read_past_execution
 from hourglass.chain.executions.retries import Repetition, find_repetition, find_retried
 from hourglass.chain.executions.starting_event import find_starting_event
+from hourglass.chain.executions.upstream_policy import lists_starters, objection_to_execution
 from hourglass.chain.port import Chain, ExecutionView
-from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError, RevertedError
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import is_marked
 from hourglass.workflow.definition import SKIPPABLE_MARKER, RegisteredWorkflow
@@ -239,48 +238,3 @@ class Authorization:
             if await self.acts_for_creator(creator, account):
                 return True
         return False
-
-
-async def lists_starters(chain: Chain, policy: Address) -> bool:
-    """Return True if the policy, and not the workflow's creator, decides who may start executions."""
-    return await _view(chain, "TrustPolicy", policy, "listsStarters") is True
-
-
-async def objection_to_execution(
-    chain: Chain, trust: UpstreamTrust, execution: ExecutionView, definition_hash: bytes, has_starters: bool
-) -> str:
-    """Return the reason why the policy rejects the execution now, as a predicate for a sentence, or "".
-
-    `has_starters` is the result of `lists_starters`. Raises ChainError.
-
-    A guarded consumer's contract checks only the execution that it receives. Operators make the same checks for each
-    execution that led to it through `after`.
-    """
-    policy = trust.policy
-    guard = await _view(chain, "TrustPolicy", policy, "guard")
-    if guard is None:
-        return f"cannot be checked, because {policy} is not a trust policy"
-    if not await _view(chain, "TrustPolicy", policy, "isTrusted", definition_hash):
-        return f"ran definition 0x{definition_hash.hex()}, which policy {policy} does not trust"
-    if has_starters and not await _view(chain, "TrustPolicy", policy, "isStarter", str(execution.initiator)):
-        return f"was started by {execution.initiator}, which policy {policy} does not list"
-    if trust.payload_hash is None and not has_starters:
-        return f"has a payload that nothing restricts: the schedule pins none, and policy {policy} lists no starters"
-    if trust.payload_hash not in (None, keccak(execution.payload)):
-        return "has another payload than the one that the schedule pins"
-    resumed_at = await _view(chain, "Guard", guard, "requireRunning")
-    if resumed_at is None:
-        return f"is not trusted while guard {guard} is stopped"
-    if execution.started_at <= resumed_at:
-        return f"started before guard {guard} was last resumed"
-    return ""
-
-
-async def _view(chain: Chain, name: str, address: Address, function: str, *arguments: object) -> Any:
-    """Return a view's value, or None if it reverts or is missing. A payload can name any address as its policy."""
-    contract = load_contract(name)
-    call = contract.encode_call(function, *arguments)
-    try:
-        return contract.decode_result(function, await chain.call_latest(address, call))[0]
-    except (RevertedError, ValueError):
-        return None

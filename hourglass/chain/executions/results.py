@@ -1,17 +1,16 @@
-"""Reads a phase's attempt, inputs and result from contract state, and checks the result's hash and finality."""
+"""Reads a phase's attempt, inputs and result from contract state, and checks the result's hash."""
 
 from dataclasses import replace
-from functools import partial
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog, ExecutionView, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import UNTIL_FINALIZED, WorkflowDefinition
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution.state import OPEN, ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETED_TOPIC, origin_topics
 
 
@@ -80,46 +79,6 @@ async def add_origin_topics(chain: Chain, log: ChainLog) -> ChainLog:
         log,
         topics=log.topics + origin_topics(workflow.creator, definition.name, definition.phases[index].name),
     )
-
-
-async def last_final_block(chain: Chain, confirmations: int, head: BlockNumber) -> BlockNumber:
-    """Return the highest block with the confirmations that a consumer requires, or a negative number if there is none.
-
-    Raises:
-        ChainError: If the `finalized` block is needed and cannot be read.
-    """
-    return (
-        await chain.finalized_block_number()
-        if confirmations == UNTIL_FINALIZED
-        else BlockNumber(head - confirmations)
-    )
-
-
-async def is_completed_by_block(
-    chain: Chain,
-    execution_id: ExecutionId,
-    phase_index: PhaseIndex,
-    view: PhaseView,
-    result: bytes,
-    last: BlockNumber,
-) -> bool:
-    """Return True if the phase completed with `result` in block `last` or earlier. Raises ChainError.
-
-    The check reads the `PhaseCompleted` event instead of the contract's state. A rollup's finalized block is thousands
-    of blocks old, and most endpoints keep the state of only 128 blocks.
-    """
-    ranges = search_in_ranges(
-        partial(chain.execution_events, execution_id),
-        view.started_block,
-        last,
-        # `started_block` is 0 for phases that started under an older contract version.
-        newest_first=not view.started_block,
-    )
-    async for _, events in ranges:
-        for logged in events:
-            if isinstance(logged.event, PhaseCompleted) and logged.event.phase_index == phase_index:
-                return logged.event.result == result
-    return False
 
 
 def read_open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) -> PhaseStarted | None:

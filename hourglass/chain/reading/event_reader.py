@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from hourglass.chain.encoding import decoding
-from hourglass.chain.encoding.decoding import may_have_events
+from hourglass.chain.encoding.log_bloom import may_have_events
 from hourglass.chain.endpoints.head_votes import voting_on_head
 from hourglass.chain.endpoints.lag import BlockDelayTracker
 from hourglass.chain.endpoints.shared_reads import CoalescedReads

@@ -6,9 +6,10 @@ from functools import partial
 from math import inf
 
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
+from hourglass.chain.endpoints.advice import ErrorAdviceRpc, archive_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
 from hourglass.chain.endpoints.pacing import limit_rate_limit_waits
-from hourglass.chain.endpoints.rpc import ErrorAdviceRpc, RpcConnection, archive_advice
+from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.tables.eigenlayer import (

@@ -6,7 +6,8 @@ from typing import Any
 
 from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certificates import EcdsaOperator, EcdsaOperatorTable, is_same_key
+from hourglass.certificate.certificates import is_same_key
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel

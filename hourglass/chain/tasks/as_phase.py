@@ -7,7 +7,8 @@ This lets the code that requests, executes, signs and tallies phases also handle
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, task_slot
 from hourglass.chain.port import PhaseView
-from hourglass.chain.tasks.values import TaskCreated, TaskStatus, TaskView
+from hourglass.chain.tasks.open_tasks import TaskCreated
+from hourglass.chain.tasks.values import TaskStatus, TaskView
 from hourglass.common.keccak import keccak
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.events import PhaseStarted

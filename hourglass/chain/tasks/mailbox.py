@@ -14,16 +14,9 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.decoding import DECODING_ERRORS, Json, log_position
 from hourglass.chain.endpoints.shared_reads import CoalescedReads, gather_or_cancel
 from hourglass.chain.port import Block
+from hourglass.chain.tasks.open_tasks import TaskCreated, TaskEvent, TaskVerified
 from hourglass.chain.tasks.port import CacheNonSigners, LoggedTaskEvent
-from hourglass.chain.tasks.values import (
-    MAX_TASK_SLA_S,
-    TaskCreated,
-    TaskEvent,
-    TaskHash,
-    TaskStatus,
-    TaskVerified,
-    TaskView,
-)
+from hourglass.chain.tasks.values import MAX_TASK_SLA_S, TaskHash, TaskStatus, TaskView
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error

@@ -6,7 +6,8 @@ from typing import Protocol
 from hourglass.certificate.certificates import Certificate
 from hourglass.chain.calls import CallContract
 from hourglass.chain.port import EventSource
-from hourglass.chain.tasks.values import TaskEvent, TaskHash, TaskView
+from hourglass.chain.tasks.open_tasks import TaskEvent
+from hourglass.chain.tasks.values import TaskHash, TaskView
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, TxHash
 
 

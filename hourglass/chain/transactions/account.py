@@ -88,7 +88,7 @@ def _web3signer_account(config: Web3SignerConfig) -> "Web3SignerAccount":
 
 def _read_private_key(file: Path, password: Callable[[], str]) -> bytes:
     # Imported lazily, because read-only commands do not need the ciphers.
-    from hourglass.keystores.encryption import read_ethereum_keystore
+    from hourglass.keystores.ethereum import read_ethereum_keystore
 
     text = decode_secret_text(file, read_key_file(file))
     if not text.startswith("{"):
@@ -103,7 +103,7 @@ def _read_private_key(file: Path, password: Callable[[], str]) -> bytes:
 
 
 def _parse_hex_key(file: Path, text: str) -> bytes:
-    from hourglass.keystores.encryption import parse_secret
+    from hourglass.keystores.ethereum import parse_secret
 
     try:
         return parse_secret(text)

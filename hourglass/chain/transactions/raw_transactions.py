@@ -9,8 +9,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from hourglass.chain.encoding import decoding
+from hourglass.chain.endpoints.advice import ErrorAdviceRpc
 from hourglass.chain.endpoints.provider_errors import UNKNOWN_METHOD_MESSAGES, is_already_known, mentions
-from hourglass.chain.endpoints.rpc import ErrorAdviceRpc, NotSentError, RpcRefusedError
+from hourglass.chain.endpoints.rpc import NotSentError, RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.reading.view_calls import ContractCalls, parse_hex_bytes, parse_hex_quantity

@@ -21,7 +21,7 @@ from agent.performers.config import PerformerConfig
 from agent.performers.opening import open_workflows
 from agent.performers.probe import probe_sandbox
 from agent.releases.config import ReleasesConfig
-from agent.releases.opening import find_local_waiver
+from agent.releases.local_waiver import find_local_waiver
 from agent.releases.policy import WAITING
 from agent.releases.review import KnownRelease, read_releases
 from agent.releases.seal import BYTES_PER_INODE

@@ -17,7 +17,7 @@ from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
 from hourglass.secrets.files import read_headers
-from hourglass.settings.loading import chmod_command, exposed_secrets, referenced_files
+from hourglass.settings.exposed_secrets import chmod_command, exposed_secrets, referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
 COLD_NOTE = (

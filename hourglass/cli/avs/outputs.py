@@ -13,7 +13,8 @@ from hourglass.avs.deployment import AvsDeployment
 from hourglass.avs.file_writing import network_settings, write_yaml
 from hourglass.avs.membership.invitation import InvitedBus, build_invitation
 from hourglass.avs.record import Record
-from hourglass.bus.secured_bus import NODES, ServerFiles
+from hourglass.bus.secured_bus import NODES
+from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import PORT
 from hourglass.cli.bus.saved_options import load_options, save_options

@@ -13,25 +13,15 @@ from typing import Annotated
 import typer
 
 from hourglass.bus.buckets import MIB, Bucket
+from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.config import BusConfig, BusTlsConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
-from hourglass.bus.node_health import earliest_certificate_expiry
 from hourglass.bus.node_keys import new_seed, public_key
-from hourglass.bus.secured_bus import (
-    MAIN_CONFIG,
-    NODES,
-    SEED,
-    BusChanges,
-    BusMember,
-    ServerFiles,
-    expiry_of,
-    has_monitoring_port,
-    has_operators,
-    server_folder,
-    write_bus_config,
-)
+from hourglass.bus.secured_bus import NODES, BusChanges, BusMember, has_operators, write_bus_config
+from hourglass.bus.server_files import MAIN_CONFIG, SEED, ServerFiles, has_monitoring_port, server_folder
 from hourglass.bus.server_settings import AUTHORITY
+from hourglass.bus.tls_certificates import expiry_of
 from hourglass.bus.topology import MONITOR_PORT, Server, Topology
 from hourglass.cli.bus.members import find_members
 from hourglass.cli.bus.saved_options import BusOptions, load_options, save_options

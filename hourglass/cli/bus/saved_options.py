@@ -10,7 +10,8 @@ import yaml
 from pydantic import Field, ValidationError
 
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
-from hourglass.bus.secured_bus import NODES, write_atomically
+from hourglass.bus.secured_bus import NODES
+from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
 from hourglass.settings.types import StrictModel
 from hourglass.settings.usage_errors import file_errors, invalid_config_error, unknown_name_error

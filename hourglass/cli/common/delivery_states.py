@@ -10,7 +10,7 @@ from typing import Any
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
-from hourglass.chain.executions.results import last_final_block
+from hourglass.chain.executions.report_finality import last_final_block
 from hourglass.chain.port import ChainLog
 from hourglass.cli.common.aggregator_reports import fetch_reports
 from hourglass.errors import ChainError

@@ -19,11 +19,9 @@ from hourglass.keystores.bn254 import (
     read_keystore,
     write_keystore,
 )
-from hourglass.keystores.encryption import (
-    IV_BYTES,
-    SALT_BYTES,
+from hourglass.keystores.encryption import IV_BYTES, SALT_BYTES, parse_keystore_json
+from hourglass.keystores.ethereum import (
     is_ethereum_keystore,
-    parse_keystore_json,
     parse_secret,
     read_ethereum_keystore,
     write_ethereum_keystore,

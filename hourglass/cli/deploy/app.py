@@ -14,8 +14,8 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import EndpointConfig, OtherChainConfig
 from hourglass.chain.contracts.upgrades import Implementation, UpgradePlan, plan_upgrade
+from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
-from hourglass.chain.endpoints.rpc import with_error_advice
 from hourglass.chain.endpoints.urls import RPC_URL
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.cli.common.arguments import (

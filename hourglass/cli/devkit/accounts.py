@@ -16,7 +16,7 @@ from hourglass.chain.transactions.account import Account
 from hourglass.cli.common.sending import create_script_payer
 from hourglass.cli.devkit.context import DevkitChain, DevkitOperator
 from hourglass.keystores.bn254 import read_keystore
-from hourglass.keystores.encryption import read_ethereum_keystore
+from hourglass.keystores.ethereum import read_ethereum_keystore
 from hourglass.operations.payer import Payer
 from hourglass.secrets.files import read_key_file
 from hourglass.secrets.slow_keystores import warn_if_slow

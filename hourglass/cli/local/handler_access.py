@@ -112,7 +112,8 @@ async def with_sandbox(
 def _key_files(folder: Path) -> Iterator[str]:
     """Yield the paths of the key files in the project's folder, which must be hidden from sandboxed handlers."""
     from agent.performers.source_files import SKIPPED_FOLDERS
-    from hourglass.releases.patterns import KEY_FILES, Patterns
+    from hourglass.releases.key_detection import KEY_FILES
+    from hourglass.releases.patterns import Patterns
 
     patterns = Patterns(KEY_FILES)
     for parent, children, names in os.walk(folder.absolute()):

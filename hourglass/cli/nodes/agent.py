@@ -17,7 +17,8 @@ from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
 from agent.reading.other_chains import connect_other_chains
 from agent.releases.config import ReleasesConfig
-from agent.releases.opening import find_local_waiver, follow_releases
+from agent.releases.local_waiver import find_local_waiver
+from agent.releases.opening import follow_releases
 from agent.self_check.watch import run_self_checks
 from agent.self_check.workers import WorkerCheck
 from agent.signer.opening import open_signer

@@ -16,12 +16,8 @@ from hourglass.secrets.files import register_environment_secrets, register_secre
 from hourglass.secrets.known import KNOWN
 from hourglass.secrets.settings import secrets_in_command, secrets_in_urls
 from hourglass.secrets.slow_keystores import log_slow_keystores
-from hourglass.settings.loading import (
-    chmod_command,
-    exposed_secrets,
-    load_node_settings,
-    referenced_files,
-)
+from hourglass.settings.exposed_secrets import chmod_command, exposed_secrets, referenced_files
+from hourglass.settings.loading import load_node_settings
 from hourglass.settings.model_fields import format_setting_path, iter_setting_values
 
 Model = TypeVar("Model", bound=BaseModel)

@@ -60,7 +60,7 @@ def peers(
         output,
         title.format(runs=runs),
         "Building certificates with both methods",
-        "certify.measure_peers",
+        "peers.measure_peers",
         sizes,
         runs,
     )
@@ -98,7 +98,7 @@ def answers(
         output,
         "From PhaseStarted to calldata",
         "Processing attestations",
-        "certify.measure_answers",
+        "answers.measure_answers",
         sizes,
         runs,
     )
@@ -145,7 +145,7 @@ def blocks(
         output,
         title,
         "Running phases on a chain with slow blocks",
-        "phase.measure_blocks",
+        "blocks.measure_blocks",
         block_time,
         phases,
         runs,
@@ -166,7 +166,7 @@ def delivery(
         output,
         "Deliveries",
         "Delivering results on a local network",
-        "phase.measure_delivery",
+        "delivery.measure_delivery",
         block_times,
         runs,
     )
@@ -283,7 +283,7 @@ def stream(
             output,
             "Monitors",
             local,
-            "overload.measure_monitors",
+            "monitors.measure_monitors",
             _parse_int_list(streams, "--streams"),
             interval,
             *common,
@@ -439,7 +439,7 @@ def overhead(
 ) -> None:
     """Measure the overhead of metrics and tracing by running the same phases with and without them."""
     label = "Running phases alternately on two networks"
-    _show(output, "Monitoring overhead", label, "phase.measure_overhead", operators, runs)
+    _show(output, "Monitoring overhead", label, "overhead.measure_overhead", operators, runs)
 
 
 @app.command()

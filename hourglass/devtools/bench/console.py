@@ -31,8 +31,8 @@ from aggregator.attempt.timings import StepTimes
 from aggregator.node import AggregatorNode
 from aggregator.session_driver import SessionDriver
 from aggregator.sources.phases import PhaseSource
-from hourglass.certificate.certificates import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import TIMEOUT_S, build_phase_definition

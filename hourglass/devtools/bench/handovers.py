@@ -4,9 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from hourglass.bls.signatures import default_backend, sign
-from hourglass.certificate.certificates import EcdsaOperatorTable, certify, certify_ecdsa
+from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa import sign_digest
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable, certify_ecdsa
 from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract

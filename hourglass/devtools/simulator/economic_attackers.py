@@ -21,10 +21,10 @@ from hourglass.devtools.simulator.workflows import scheduled_workflow
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.rules import COVER, buyer_account_address
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.state import ExecutionStatus

@@ -15,11 +15,12 @@ from hourglass.chain.calls import Batch, SubmitPhaseResult, SubmitTaskResult
 from hourglass.devtools.simulator.adversary.moves import Mutation
 from hourglass.devtools.simulator.consumers import CRE_RECEIVER, REVERTING_CONSUMER
 from hourglass.devtools.simulator.crashes import Disk
+from hourglass.devtools.simulator.oracle.alarms import AlarmOracle
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.history import ChainHistory
 from hourglass.devtools.simulator.oracle.money import MoneyOracle, short_id
 from hourglass.devtools.simulator.oracle.signatures import Oracle, format_slot
-from hourglass.devtools.simulator.oracle.ticks import AlarmOracle, TickOracle
+from hourglass.devtools.simulator.oracle.ticks import TickOracle
 from hourglass.devtools.simulator.oracle.values import has_until
 from hourglass.devtools.simulator.oracle.vault import VaultOracle
 from hourglass.devtools.simulator.schedule_invariants import ScheduleChecker

@@ -32,9 +32,10 @@ from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.devtools.simulator.adversary.actions import ActionRelayer
 from hourglass.devtools.simulator.adversary.aggregator import ByzantineAggregator
-from hourglass.devtools.simulator.adversary.coalition import ByzantineOperator, Coalition, Outgoing
+from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing
 from hourglass.devtools.simulator.adversary.handovers import HandoverAdversary
 from hourglass.devtools.simulator.adversary.moves import Mutator
+from hourglass.devtools.simulator.adversary.operators import ByzantineOperator
 from hourglass.devtools.simulator.adversary.ticks import TickAdversary, attack_admission
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
 from hourglass.devtools.simulator.consumers import CONSUMER_CODE, registration_calls
@@ -55,13 +56,7 @@ from hourglass.devtools.simulator.destination_chain import (
 from hourglass.devtools.simulator.economic_attackers import EconomicAttackers
 from hourglass.devtools.simulator.endpoints import EndpointFaults, NodeEndpoints
 from hourglass.devtools.simulator.invariants import InvariantChecker
-from hourglass.devtools.simulator.node import (
-    CrashableChain,
-    NodeRunner,
-    SimulatedNode,
-    SlowPerformer,
-    Trace,
-)
+from hourglass.devtools.simulator.node import CrashableChain, NodeRunner, SimulatedNode, Trace
 from hourglass.devtools.simulator.node_settings import choose_settings
 from hourglass.devtools.simulator.oracle.money import AggregatorRun
 from hourglass.devtools.simulator.own_tables import SECOND_SET, OwnTables
@@ -82,6 +77,7 @@ from hourglass.devtools.simulator.schedules import (
     Keeper,
     SimulatedSchedules,
 )
+from hourglass.devtools.simulator.slow_performer import SlowPerformer
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,
     ECDSA_SET,
@@ -101,10 +97,11 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.fakes.chain.meters import MemoryMeters
 from hourglass.testing.fakes.chain.own_verifier import MemoryVerifier
+from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.report_rules import REPORTS
 from hourglass.testing.fakes.chain.reports import MemoryReports
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
-from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.memory_settings import (
     agent_settings,
     aggregator_settings,

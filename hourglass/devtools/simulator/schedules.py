@@ -161,7 +161,7 @@ def start_call(schedule: Address, event: StartingEvent) -> CallContract:
 
 @dataclass(slots=True)
 class Keeper:
-    """The creator's keeper. `oracle/ticks.py` has the rules for it."""
+    """The creator's keeper. `oracle/alarms.py` has the rules for it."""
 
     ledger: Ledger
     random: Random

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
 
-from hourglass.chain.executions.results import last_final_block
+from hourglass.chain.executions.report_finality import last_final_block
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.port import ChainLog
 from hourglass.errors import ChainError

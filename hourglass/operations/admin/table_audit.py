@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from hourglass.certificate.certificates import Certificate, EcdsaCertificate
+from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.ecdsa import recover_signers
+from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.certificate.takeover_rule import TableWeights, Takeover, TakeoverRule
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.account_code import is_contract_account
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.executions.authorization import lists_starters
+from hourglass.chain.executions.upstream_policy import lists_starters
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at, policy_of
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview

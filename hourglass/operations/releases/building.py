@@ -12,8 +12,9 @@ from hourglass.operations.project.settings import find_project, load_project
 from hourglass.project.contract_addresses import PROJECT, requested_contracts
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.releases.build import build_bundle, verify_source
+from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle
+from hourglass.releases.verification import verify_source
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition

@@ -11,7 +11,7 @@ from typing import Literal
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.contracts.create2 import FACTORY
-from hourglass.chain.contracts.safe import build_phase_guard
+from hourglass.chain.contracts.phase_guard import build_phase_guard
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import require_valid_tables

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, replace
 from functools import partial
 
-from hourglass.certificate.certificates import EcdsaOperatorTable
 from hourglass.certificate.digests import workflow_id
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, FeeQuote, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain

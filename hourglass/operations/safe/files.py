@@ -6,7 +6,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from hourglass.chain.contracts.safe import PHASE_GUARD, SafeCall, builder_file
+from hourglass.chain.contracts.phase_guard import PHASE_GUARD
+from hourglass.chain.contracts.safe import SafeCall, builder_file
 from hourglass.common.keccak import keccak
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError

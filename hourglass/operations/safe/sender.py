@@ -8,7 +8,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.contracts.safe import SafeCall
 from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
-from hourglass.chain.endpoints.rpc import RpcRefusedError, with_error_advice
+from hourglass.chain.endpoints.advice import with_error_advice
+from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ConfigError

@@ -10,8 +10,9 @@ from random import Random
 from e2e.chaos.link import CHUNK, LOOPBACK
 
 from agent.signer.signer import OperatorKeys
-from hourglass.devtools.simulator.adversary.coalition import ByzantineOperator, Coalition, Tactic
+from hourglass.devtools.simulator.adversary.coalition import Coalition
 from hourglass.devtools.simulator.adversary.moves import Mutator
+from hourglass.devtools.simulator.adversary.operators import ByzantineOperator, Tactic
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.identifiers import Address, ChainId

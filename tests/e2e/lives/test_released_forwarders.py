@@ -13,8 +13,9 @@ from support.released_code import unpack_release
 from support.waiting import TIMEOUT_S
 
 from hourglass.avs import deployment
-from hourglass.chain.anvil.process import find_anvil
-from hourglass.chain.contracts.builds import Build, creates, released_builds
+from hourglass.chain.anvil.installation import find_anvil
+from hourglass.chain.contracts.builds import Build, released_builds
+from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.workflow.rules import LATEST_RULES
 

@@ -20,9 +20,9 @@ from support.servers.pruned_geth import CHAIN_ID, start_geth
 from support.system_tools import unavailable
 from support.waiting import TIMEOUT_S
 
+from agent.host.chain_budget import BudgetedRpc, ChainBudget
 from agent.host.client import Host, HostedRpc
 from agent.host.messages import HostSettings
-from agent.host.service import BudgetedRpc, ChainBudget
 from agent.performers.port import PerformerCall
 from agent.performers.probe import probe_sandbox
 from agent.performers.python import PythonPerformer
@@ -36,8 +36,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.evm_code import loop, op, push, when
+from hourglass.chain.endpoints.archive import ArchiveFallback
 from hourglass.chain.endpoints.http import open_rpc
-from hourglass.chain.endpoints.opening import ArchiveFallback, open_endpoints
+from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP

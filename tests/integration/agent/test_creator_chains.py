@@ -18,15 +18,15 @@ from support import samples
 from support.waiting import TIMEOUT_S
 
 from agent.conditions.condition import ConditionMet
-from agent.host.client import Host, HostedRpc
-from agent.host.messages import HostSettings, decode_error, encode_error
-from agent.host.service import (
+from agent.host.chain_budget import (
     MAX_CONCURRENT_REQUESTS,
     MAX_RESPONSE_BYTES,
     BudgetedRpc,
     ChainBudget,
     open_budgeted_rpc,
 )
+from agent.host.client import Host, HostedRpc
+from agent.host.messages import HostSettings, decode_error, encode_error
 from agent.node_io import Connections, NodeIO
 from agent.performers.python_process import start_process
 from agent.reading.chain_reads import MAX_CONCURRENT_READS, ChainReads

@@ -42,13 +42,13 @@ from agent.releases.config import CreatorConfig
 from agent.releases.runtime import ConfinedRuntime
 from agent.rules.checks import ChainSnapshot, Rejection
 from agent.sandbox.confinement import Confinement
-from agent.sandbox.quota import SharedSlots
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass import HttpRefusedError
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, WINDOW, KnownSecrets, Secret
 from hourglass.secrets.redaction import redact, require_no_secret
-from hourglass.settings.loading import exposed_secrets
+from hourglass.settings.exposed_secrets import exposed_secrets
 from hourglass.workflow.handler.http_client import AgentClient
 from hourglass.workflow.handler.permissions import placeholder_for
 from hourglass.workflow.identifiers import ReleaseId

@@ -14,9 +14,10 @@ from support.cases.performer_work import phase, task
 from support.servers.foreign_performer import command
 from support.waiting import TIMEOUT_S, eventually
 
+from agent.performers.command import WRAPPER_SCRIPT
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.restarts import WRAPPER_SCRIPT, open_launcher, supervise_performer
+from agent.performers.restarts import open_launcher, supervise_performer
 from hourglass.errors import HandlerError
 from hourglass.localnet.nats_server import free_port
 from hourglass.reasons import Reason

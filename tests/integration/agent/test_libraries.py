@@ -18,7 +18,7 @@ from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
 from hourglass import Context, Workflow, median
-from hourglass.project.handler_sources import NO_EPOLL, NO_SOCKETS
+from hourglass.project.sandbox_errors import NO_EPOLL, NO_SOCKETS
 from hourglass.releases.install import install_dependencies
 from hourglass.releases.lock_files import parse_requirements
 from hourglass.testing.handlers import context_for

@@ -16,9 +16,10 @@ from agent.performers.probe import probe_sandbox
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.project.workflow_files import fresh_imports, load_workflow
-from hourglass.releases.build import build_bundle, verify_source
+from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle, digest_of, open_bundle
 from hourglass.releases.config import ReleaseConfig
+from hourglass.releases.verification import verify_source
 from hourglass.workflow.rules import pin_rules
 
 pytestmark = [pytest.mark.processes, pytest.mark.gate, pytest.mark.timeout(300)]

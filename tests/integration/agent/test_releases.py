@@ -40,14 +40,15 @@ from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import installer, policy, reporting
 from agent.releases.config import ReleasesConfig
 from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
+from agent.releases.jobs import Sources
 from agent.releases.manager import ReleaseManager
 from agent.releases.policy import Decision
 from agent.releases.port import release_row
 from agent.releases.runtime import ConfinedRuntime, ConfinedRuntimes
-from agent.releases.state import Sources
 from agent.rules.checks import Rejection
 from agent.sandbox import confinement
-from agent.sandbox.quota import Quota, SharedSlots
+from agent.sandbox.quota import Quota
+from agent.sandbox.shared_slots import SharedSlots
 from agent.telemetry.metrics import UNAPPLIED_SETTINGS, release_families, sandbox_families
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
@@ -297,7 +298,7 @@ async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World)
 async def test_creator_cannot_flush_a_remembered_rejection(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agent.releases.creator.MAX_RECORDS", 1)
+    monkeypatch.setattr("agent.releases.following.MAX_RECORDS", 1)
     world.folder.write_decision(ONE.digest, Decision.REJECTED)
     async with world.agent(delay_s=None):
         for bundle in (ONE, TWO, THREE):

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 from support.cases.confined_handlers import confined_cases
 
-from hourglass.project.handler_sources import NO_ACCESS, NO_SOCKETS, NO_TEMPORARY_FILES, exception_text
+from hourglass.project.handler_sources import exception_text
+from hourglass.project.sandbox_errors import NO_ACCESS, NO_SOCKETS, NO_TEMPORARY_FILES
 
 CASES = """
 import os, subprocess, sys, tempfile, urllib.request

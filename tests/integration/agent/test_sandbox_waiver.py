@@ -14,7 +14,7 @@ from agent.config import AgentConfig
 from agent.performers.probe import find_missing_sandbox
 from agent.releases.config import ReleasesConfig
 from agent.releases.loading import load_release
-from agent.releases.opening import find_local_waiver
+from agent.releases.local_waiver import find_local_waiver
 from agent.sandbox.quota import Quota
 from hourglass.chain.config import ConnectionConfig
 from hourglass.cli.common.missing_sandbox import waive_missing_sandbox

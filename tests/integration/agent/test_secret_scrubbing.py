@@ -27,7 +27,7 @@ from agent.host.messages import HostStart
 from agent.host.service import Service
 from agent.releases.config import CreatorConfig
 from agent.releases.runtime import ConfinedRuntimes
-from agent.sandbox.quota import SharedSlots
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass.reasons import Reason
 from hourglass.secrets.known import BLOCK, KnownSecrets, Secret
 from hourglass.secrets.redaction import redact

@@ -31,7 +31,7 @@ from support.waiting import TIMEOUT_S, eventually
 from hourglass.bus import nats_consumer
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.bus.secured_bus import server_folder
+from hourglass.bus.server_files import server_folder
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
 from hourglass.localnet.nats_server import NatsServer, free_port

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.bus.node_keys import new_seed
-from hourglass.bus.secured_bus import create_certificate_authority, issue_server_certificate
+from hourglass.bus.tls_certificates import create_certificate_authority, issue_server_certificate
 from hourglass.localnet.nats_server import find_nats_server
 
 DEPLOY = Path(__file__).parents[3] / "deploy" / "nats"

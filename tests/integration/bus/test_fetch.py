@@ -15,7 +15,8 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from support.nodes.memory_store import MemoryStore
 
-from hourglass.bus.fetch import MAX_MIRRORS, MAX_REDIRECTS, fetch_bundle
+from hourglass.bus.fetch import MAX_MIRRORS, fetch_bundle
+from hourglass.bus.mirrors import MAX_REDIRECTS
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard

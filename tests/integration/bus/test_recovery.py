@@ -28,8 +28,8 @@ from support.servers.secured_bus import (
 from support.waiting import eventually
 
 from hourglass.bus.nats import NatsBus
-from hourglass.bus.node_health import MAJORITY_GRACE_S, STUCK_S
 from hourglass.bus.port import Delivery
+from hourglass.bus.stream_repair import MAJORITY_GRACE_S, STUCK_S
 from hourglass.errors import BusError
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.monitoring.probe import check_node

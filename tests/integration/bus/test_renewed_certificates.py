@@ -19,8 +19,8 @@ from support.servers.secured_bus import (
 from support.waiting import eventually
 from typer.testing import CliRunner
 
-from hourglass.bus.node_health import earliest_certificate_expiry
-from hourglass.bus.secured_bus import ServerFiles
+from hourglass.bus.certificate_expiry import earliest_certificate_expiry
+from hourglass.bus.server_files import ServerFiles
 from hourglass.cli.app import app
 from hourglass.cli.bus.saved_options import BusOptions, save_options
 from hourglass.errors import ConfigError

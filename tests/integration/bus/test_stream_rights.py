@@ -29,8 +29,8 @@ from support.waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error
-from hourglass.bus.node_health import _replace_stream
 from hourglass.bus.permissions import durable_create_subject, pull_subject
+from hourglass.bus.stream_repair import _replace_stream
 from hourglass.cli.bus.members import _assign_stream_rights
 from hourglass.cli.bus.saved_options import load_options
 from hourglass.errors import BusError

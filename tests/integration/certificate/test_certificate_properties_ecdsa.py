@@ -23,9 +23,9 @@ from support.chain.verifier import (
 )
 from support.effort import share
 
-from hourglass.certificate.certificates import EcdsaCertificate
 from hourglass.certificate.digests import ecdsa_domain_separator
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
+from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.identifiers import Address, BasisPoints, MessageHash, ReferenceTimestamp, StakeWeight
 

@@ -20,7 +20,7 @@ from hourglass.chain.config import ChainConfig, EndpointConfig, HeadersConfig
 from hourglass.chain.endpoints.opening import open_endpoint
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.web3_provider import subscribe_new_heads
-from hourglass.devtools.bench.endpoints import EndpointProxy, endpoint_proxy
+from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import ONE_PHASE

@@ -4,9 +4,9 @@ import pytest
 from support.chain.fee_vaults import MILLI_ETHER, PRICES, set_schedule
 from support.waiting import TIMEOUT_S
 
-from hourglass.certificate.certificates import EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.ecdsa import address_of, sign_digest
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, Receipt, RegisterWorkflow, SubmitPhaseResult
 from hourglass.chain.client import EvmChain

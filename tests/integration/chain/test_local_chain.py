@@ -15,7 +15,7 @@ from support.pacing import mine_until_done
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bls.signatures import SecretKey
-from hourglass.chain.anvil.process import find_anvil
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.encoding import compute_create_address
@@ -78,7 +78,7 @@ def without_anvil(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.delenv("HOURGLASS_ANVIL", raising=False)
     monkeypatch.setenv("PATH", os.fspath(programs))
     monkeypatch.setenv("XDG_CACHE_HOME", os.fspath(tmp_path))
-    monkeypatch.setattr("hourglass.chain.anvil.process._find_in_node_modules", lambda: iter(()))
+    monkeypatch.setattr("hourglass.chain.anvil.installation._find_in_node_modules", lambda: iter(()))
     return programs
 
 

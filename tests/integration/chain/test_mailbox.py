@@ -16,7 +16,7 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import signers_of
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.anvil.process import find_anvil
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.calls import CallContract, SubmitTaskResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
@@ -24,7 +24,8 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
-from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskIndex, TaskStatus, TaskVerified
+from hourglass.chain.tasks.open_tasks import TaskCreated, TaskIndex, TaskVerified
+from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.localnet.anvil import Anvil

@@ -9,7 +9,7 @@ from support.waiting import TIMEOUT_S
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.encoding.calldata import encode_calldata
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.encoding.decoding import may_have_events
+from hourglass.chain.encoding.log_bloom import may_have_events
 from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.execution.events import (

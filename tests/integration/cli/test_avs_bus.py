@@ -16,7 +16,8 @@ from hourglass.chain.tables import operator_sets
 from hourglass.chain.transactions.account import Account
 from hourglass.errors import ConfigError
 from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.rehearsal import RECENT_BLOCKS, STRATEGY
+from hourglass.localnet.rehearsal import STRATEGY
+from hourglass.localnet.state_history import RECENT_BLOCKS
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 

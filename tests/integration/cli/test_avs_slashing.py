@@ -34,8 +34,9 @@ from hourglass.avs.slashing.slashed_set import read_payouts
 from hourglass.avs.slashing.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD, read_exposures
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate import digests
-from hourglass.certificate.certificates import EcdsaOperatorTable, certify, certify_ecdsa
+from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import decode_certificate
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.evidence import Equivocation, build_statement, member_signing_key
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.phase_certificates import CertifiedTick, encode_bitmap

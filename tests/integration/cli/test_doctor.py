@@ -27,7 +27,7 @@ from hourglass.checks.node.checks import run_checks
 from hourglass.checks.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.settings_models import load_settings_model
-from hourglass.devtools.bench.endpoints import endpoint_proxy
+from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason

@@ -8,7 +8,7 @@ from integration.cli.test_feed_audit import FORGERS, Oracle, build_workflow, sin
 from support.guides.avs_launch import start_launch
 
 from hourglass.avs.slashing.signed_values import choose_terms
-from hourglass.certificate.stream_proofs import find_ticks
+from hourglass.certificate.submitted_ticks import find_ticks
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.feed_events import read_versions
 from hourglass.workflow.identifiers import BasisPoints

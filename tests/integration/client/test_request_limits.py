@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from support.waiting import TIMEOUT_S
 
-from hourglass.monitoring import status_server
+from hourglass.monitoring import request_limits
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.status_server import Listener, serve_application
 
@@ -56,7 +56,7 @@ async def connected() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.Strea
     ids=["large headers", "many headers", "both", "many requests", "body", "upgrade", "unfinished"],
 )
 async def test_pending_request_input_is_bounded(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(status_server, "CLOSE_DELAY_S", 0.1)
+    monkeypatch.setattr(request_limits, "CLOSE_DELAY_S", 0.1)
     async with connected() as (reader, writer):
         writer.write(sent)
         tracemalloc.start()
@@ -83,7 +83,7 @@ async def test_completed_requests_do_not_count_against_a_connection() -> None:
 
 def test_headers_without_spaces_do_not_raise_the_input_limit() -> None:
     http, request = Mock(), START + SMALL_HEADERS + b"\r\n"
-    connection = status_server.LimitedConnection(http, {})
+    connection = request_limits.LimitedConnection(http, {})
     connection.connection_made(Mock())
     connection.data_received(request)
     for _ in range(20):

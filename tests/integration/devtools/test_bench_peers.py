@@ -5,13 +5,13 @@ from support.chain.verifier import NO_CERTIFICATE, Verifier
 
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.devtools.bench.certify import (
+from hourglass.devtools.bench.certify import generate_operators
+from hourglass.devtools.bench.peers import (
     VERIFIER,
     attest_new_task,
     certify_like_upstream,
     certify_with_session,
     deploy_contracts,
-    generate_operators,
 )
 
 

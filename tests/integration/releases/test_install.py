@@ -17,9 +17,10 @@ from support.servers.web_server import listening
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
-from hourglass.releases.install import InstallLimits, WheelExtractor, install_dependencies
+from hourglass.releases.install import InstallLimits, install_dependencies
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.wheel_index import SIMPLE_JSON
+from hourglass.releases.wheels import WheelExtractor
 
 
 @pytest.fixture

@@ -16,13 +16,13 @@ from support.cases.certificates import (
     signer_sets,
 )
 
-from hourglass.certificate.certificates import (
+from hourglass.certificate.ecdsa import SIGNATURE_BYTES, address_of, sign_digest
+from hourglass.certificate.ecdsa_table import (
     EcdsaCertificate,
     EcdsaOperator,
     EcdsaOperatorTable,
     certify_ecdsa,
 )
-from hourglass.certificate.ecdsa import SIGNATURE_BYTES, address_of, sign_digest
 from hourglass.workflow.identifiers import MessageHash, StakeWeight
 
 MAX_OPERATORS = 40

@@ -13,7 +13,8 @@ from hourglass.chain.tasks.as_phase import (
     task_to_phase_definition,
     task_to_phase_view,
 )
-from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskView
+from hourglass.chain.tasks.open_tasks import TaskCreated
+from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, CurveType, Round
 from messages.types import PhaseRequest
 

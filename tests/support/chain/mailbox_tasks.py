@@ -4,7 +4,8 @@ from hourglass.avs.direct.local_tables import MAILBOX
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
-from hourglass.chain.tasks.values import TaskCreated, TaskHash
+from hourglass.chain.tasks.open_tasks import TaskCreated
+from hourglass.chain.tasks.values import TaskHash
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 

@@ -8,16 +8,15 @@ from support.chain.transactions import transact
 from support.vectors import raw
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
-from hourglass.certificate.certificates import (
-    Certificate,
+from hourglass.certificate.certificates import Certificate, certify
+from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.ecdsa import address_of, sign_digest
+from hourglass.certificate.ecdsa_table import (
     EcdsaCertificate,
     EcdsaOperator,
     EcdsaOperatorTable,
-    certify,
     certify_ecdsa,
 )
-from hourglass.certificate.certification import AnyTable
-from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError

@@ -1,13 +1,9 @@
 """Converts ticks to the on-chain verifier's format, so that a contract can check them."""
 
 from hourglass.bls.curve import Backend, G1Point
-from hourglass.certificate.certificates import (
-    Certificate,
-    EcdsaCertificate,
-    EcdsaOperatorTable,
-    NonSignerWitness,
-)
+from hourglass.certificate.certificates import Certificate, NonSignerWitness
 from hourglass.certificate.certification import AnyCertificate
+from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.phase_certificates import CertifiedTick, decode_bitmap
 from hourglass.certificate.ticks import TickScope
 

@@ -8,8 +8,8 @@ from eth_hash.auto import keccak
 from support.chain.transactions import enqueue
 
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certificates import EcdsaOperatorTable
 from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError

@@ -12,8 +12,9 @@ from support.guides.avs_own_tables import choose_own_tables, read_invitation, ve
 
 from hourglass.avs.deployment import MANAGER, OWN_VERIFIERS
 from hourglass.bls.signatures import SecretKey, default_backend, sign
-from hourglass.certificate.certificates import certify, certify_ecdsa
+from hourglass.certificate.certificates import certify
 from hourglass.certificate.ecdsa import sign_digest
+from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.stored import StoredTable
 from hourglass.localnet.anvil import Anvil

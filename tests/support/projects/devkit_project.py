@@ -25,7 +25,7 @@ from support.waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.keystores.bn254 import Bn254Keystore, write_keystore
-from hourglass.keystores.encryption import write_ethereum_keystore
+from hourglass.keystores.ethereum import write_ethereum_keystore
 
 TEMPLATE = ROOT / "deploy" / "devkit"
 HOURGLASS = Path(sys.executable).parent / "hourglass"

@@ -17,7 +17,8 @@ from support.waiting import TIMEOUT_S
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery
-from hourglass.bus.secured_bus import BusChanges, BusMember, server_folder, write_bus_config
+from hourglass.bus.secured_bus import BusChanges, BusMember, write_bus_config
+from hourglass.bus.server_files import server_folder
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.localnet.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address, OperatorSetId

@@ -6,7 +6,8 @@ from collections import Counter
 import pytest
 
 from agent.sandbox.config import SandboxLimits
-from agent.sandbox.quota import CHAIN_READ_SLOTS, Quota, SharedSlots
+from agent.sandbox.quota import CHAIN_READ_SLOTS, Quota
+from agent.sandbox.shared_slots import SharedSlots
 
 
 @pytest.mark.parametrize("authors", [1, 2, 5])

@@ -83,7 +83,7 @@ class Agent:
         monkeypatch.setattr(NodeIO, "run_handler", run_code)
         monkeypatch.setattr(NodeIO, "publish", publish)
         monkeypatch.setattr(
-            "agent.telemetry.metrics.log", SimpleNamespace(info=ignore, warning=ignore, debug=ignore)
+            "agent.telemetry.refusal_log.log", SimpleNamespace(info=ignore, warning=ignore, debug=ignore)
         )
 
     async def step(self, name: str, slot: Any) -> None:

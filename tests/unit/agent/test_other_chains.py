@@ -15,7 +15,7 @@ from support.cases.release_samples import release, source
 from support.waiting import on_virtual_time
 
 from agent.duty import UNPUBLISHED_REASONS
-from agent.host.service import open_budgeted_rpc
+from agent.host.chain_budget import open_budgeted_rpc
 from agent.performers.python import PythonPerformer
 from agent.performers.python_calls import MAX_CONCURRENT_CALLS, CallServer
 from agent.performers.python_messages import ServiceCall
@@ -26,7 +26,8 @@ from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import policy
 from agent.releases.review import new_permissions
 from agent.sandbox.confinement import Confinement
-from agent.sandbox.quota import Quota, SharedSlots
+from agent.sandbox.quota import Quota
+from agent.sandbox.shared_slots import SharedSlots
 from hourglass.chain.config import AgentChainConfig, ChainConfig, check_watched_chains, destinations_of
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block

@@ -10,7 +10,7 @@ import pytest
 from support.waiting import eventually
 
 from agent.releases.config import ReleasesConfig
-from agent.releases.creator import AnnouncementFollower
+from agent.releases.following import AnnouncementFollower
 from agent.releases.polling import announcement_interval_s, seconds_to_next_read
 from hourglass.chain.contracts.releases import EvmReleases
 from hourglass.chain.loop_time import loop_time

@@ -7,9 +7,8 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
+from agent.egress.request_log import MAX_REQUEST_LINES, MAX_UNDECLARED_HOSTS, OTHER, WINDOW_S, RequestLog
 from agent.egress.requests import Response
-from agent.host import client as host_client
-from agent.host.client import MAX_REQUEST_LINES, MAX_UNDECLARED_HOSTS, OTHER, WINDOW_S, RequestLog
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.handler.permissions import Permissions
@@ -81,7 +80,7 @@ def test_flood_is_bounded_and_hides_no_declared_host() -> None:
 
 
 def test_declared_hosts_beyond_the_limit_share_a_line(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(host_client, "MAX_DECLARED_HOSTS", 2)
+    monkeypatch.setattr("agent.egress.request_log.MAX_DECLARED_HOSTS", 2)
     hosts = tuple(f"{number}.test" for number in range(MAX_REQUEST_LINES + 5))
     lines = logged([(get(host), OK) for host in hosts], permissions=Permissions(hosts))
     assert [line["requests"] for line in lines[MAX_REQUEST_LINES:]] == [1, 1, 3]

@@ -33,7 +33,8 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.timing import TimingConfig
-from hourglass.certificate.certificates import certify, certify_ecdsa
+from hourglass.certificate.certificates import certify
+from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring.triggers import delivered
 from hourglass.workflow.conditions.trigger_encoding import encode

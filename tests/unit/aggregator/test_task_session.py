@@ -31,8 +31,9 @@ from aggregator.config import AggregatorConfig
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.timing import TimingConfig
 from aggregator.work.phases import PhaseWork
-from hourglass.certificate.certificates import certify, certify_ecdsa
+from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import task_message_hash
+from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
 from hourglass.chain.encoding.calldata import call_target

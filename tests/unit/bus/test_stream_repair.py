@@ -7,7 +7,7 @@ import nats.js.errors
 import pytest
 
 from hourglass.bus.nats_client import reason_for_error
-from hourglass.bus.node_health import MAJORITY_GRACE_S, STUCK_S, RepairPolicy
+from hourglass.bus.stream_repair import MAJORITY_GRACE_S, STUCK_S, RepairPolicy
 from hourglass.reasons import Reason
 
 State = dict[str, Any]

@@ -10,12 +10,7 @@ from support import samples
 
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import sign
-from hourglass.certificate.certificates import (
-    Certificate,
-    EcdsaCertificate,
-    EcdsaOperator,
-    EcdsaOperatorTable,
-)
+from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import (
     AnyTable,
     BadSignatures,
@@ -27,6 +22,7 @@ from hourglass.certificate.certification import (
 )
 from hourglass.certificate.digests import ecdsa_domain_separator
 from hourglass.certificate.ecdsa import address_of, sign_digest
+from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperator, EcdsaOperatorTable
 from hourglass.client import reports
 from hourglass.errors import PointError, RefusedError
 from hourglass.workflow.identifiers import Address, CurveType, MessageHash, StakeWeight

@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 from support.cases.certificates import Case, table_of
 from support.cases.ecdsa import EcdsaCase, ecdsa_table_of
 
-from hourglass.certificate.certificates import Certificate, EcdsaCertificate
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.workflow.identifiers import WORD_BYTES, MessageHash, StakeWeight
 
 MESSAGE = MessageHash(bytes(range(32)))

@@ -10,7 +10,8 @@ from unittest.mock import patch
 import pytest
 from support import samples
 
-from hourglass.certificate.keyed_reduction import KeyAgreement, Report, could_gain_key, reduce_keyed
+from hourglass.certificate.key_agreement import KeyAgreement
+from hourglass.certificate.keyed_reduction import Report, could_gain_key, reduce_keyed
 from hourglass.workflow.reducers.tolerance import Distance
 from hourglass.workflow.streams.keyed.observations import KEYED, KeyedObservation, decode_vector
 

@@ -15,7 +15,7 @@ from support.chain.backends import operator_rows
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.bls.curve import G1Point
-from hourglass.certificate.certificates import EcdsaOperator, EcdsaOperatorTable
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import (
     OperatorSetState,
     check_operator_sets,

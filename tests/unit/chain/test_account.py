@@ -14,7 +14,7 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.errors import ConfigError
-from hourglass.keystores.encryption import write_ethereum_keystore
+from hourglass.keystores.ethereum import write_ethereum_keystore
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Digest
 

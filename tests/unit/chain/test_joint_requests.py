@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from hourglass.chain.endpoints.aiohttp_session import HttpResponse
-from hourglass.chain.endpoints.http import (
+from hourglass.chain.endpoints.batch_requests import (
     BATCH_COOLDOWN_S,
     MAX_HOLD_S,
     RequestBatcher,

@@ -6,7 +6,7 @@ from typing import Any
 from support import samples
 
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.encoding.decoding import _bloom_mask, read_bloom
+from hourglass.chain.encoding.log_bloom import _bloom_mask, read_bloom
 from hourglass.chain.port import Block
 from hourglass.chain.reading.event_reader import EventReader
 from hourglass.chain.reading.view_calls import ContractCalls

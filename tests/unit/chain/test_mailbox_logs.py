@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import DECODING_ERRORS, decode_log
 from hourglass.chain.tasks.mailbox import build_task_event
-from hourglass.chain.tasks.values import TaskCreated, TaskIndex
+from hourglass.chain.tasks.open_tasks import TaskCreated, TaskIndex
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 
 MAILBOX = load_contract("TaskMailbox")

@@ -16,15 +16,8 @@ from hourglass.chain.tasks.as_phase import (
     task_to_phase_definition,
     task_to_phase_view,
 )
-from hourglass.chain.tasks.values import (
-    TaskCreated,
-    TaskEvent,
-    TaskHash,
-    TaskIndex,
-    TaskStatus,
-    TaskVerified,
-    TaskView,
-)
+from hourglass.chain.tasks.open_tasks import TaskCreated, TaskEvent, TaskIndex, TaskVerified
+from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS
 from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus

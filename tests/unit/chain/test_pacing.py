@@ -11,7 +11,8 @@ from support.providers.provider import Provider
 from support.providers.simulated import simulate_provider
 
 from hourglass.chain.config import ConnectionConfig
-from hourglass.chain.endpoints.opening import NODE_WAIT_S, ArchiveFallback, open_endpoints
+from hourglass.chain.endpoints.archive import ArchiveFallback
+from hourglass.chain.endpoints.opening import NODE_WAIT_S, open_endpoints
 from hourglass.chain.endpoints.pacing import PACED_FOR_S, PacedRpc, Pacer
 from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError

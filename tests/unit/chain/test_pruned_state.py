@@ -15,11 +15,11 @@ from nats.aio.client import ServerVersion
 from support.waiting import on_virtual_time
 from unit.chain.test_table_copies import aggregator
 
-from agent.host.service import open_budgeted_rpc
+from agent.host.chain_budget import open_budgeted_rpc
 from agent.reading.chain_reads import CallChains, ChainReads
 from agent.reading.other_chains import OtherChain
 from agent.reading.read_point import ReadBlock, ReadPoint
-from agent.releases.state import StateDepths
+from agent.releases.state_depth import StateDepths
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.roles import Role
 from hourglass.bus.server_version import TESTED_VERSION, describe_outdated
@@ -27,8 +27,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, EndpointConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints import opening
+from hourglass.chain.endpoints.archive import BACKOFF_S, ArchiveFallback
 from hourglass.chain.endpoints.http import open_rpc
-from hourglass.chain.endpoints.opening import BACKOFF_S, ArchiveFallback
 from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.loop_time import loop_time

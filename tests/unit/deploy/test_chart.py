@@ -26,7 +26,7 @@ from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import ApiConfig
 from hourglass.settings.loading import check_settings, parse_raw_settings, read_raw_node_settings
-from hourglass.settings.raw_settings import PREFIX
+from hourglass.settings.variables import PREFIX
 
 pytestmark = pytest.mark.processes
 

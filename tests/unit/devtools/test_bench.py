@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from hourglass.cli.app import app
 from hourglass.devtools.bench import large_sets, overload
-from hourglass.devtools.bench.overload import count_missed_ticks
+from hourglass.devtools.bench.monitors import count_missed_ticks
 from hourglass.devtools.bench.stream import count_ticks, measure_proof_latencies
 from hourglass.errors import ConfigError
 from hourglass.testing.virtual_time import run_simulated

@@ -16,7 +16,8 @@ from hypothesis import strategies as st
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.transactions.signature_checks import EthAccount
 from hourglass.errors import ConfigError
-from hourglass.keystores.encryption import aes_128_ctr, read_ethereum_keystore, write_ethereum_keystore
+from hourglass.keystores.encryption import aes_128_ctr
+from hourglass.keystores.ethereum import read_ethereum_keystore, write_ethereum_keystore
 from hourglass.reasons import Reason
 
 SECRET = bytes(range(1, 33))

@@ -12,7 +12,7 @@ from support.cases import task_samples
 from support.servers.web_server import listening
 
 from agent.config import AgentConfig
-from agent.telemetry.metrics import RefusalLog
+from agent.telemetry.refusal_log import RefusalLog
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import StepTimes
 from aggregator.session_driver import SessionDependencies, SessionDriver

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.chain.anvil.process import find_anvil
+from hourglass.chain.anvil.installation import find_anvil
 from hourglass.errors import ConfigError
 from hourglass.operations.project.settings import find_project
 from hourglass.project.trusted_files import is_trusted, trust

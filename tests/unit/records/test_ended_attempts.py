@@ -10,8 +10,9 @@ from support import samples
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.port import Block
+from hourglass.chain.tasks.open_tasks import TaskCreated
 from hourglass.chain.tasks.port import LoggedTaskEvent
-from hourglass.chain.tasks.values import TaskCreated, TaskHash
+from hourglass.chain.tasks.values import TaskHash
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.chain import EndedAttemptReader

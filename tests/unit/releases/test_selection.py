@@ -9,12 +9,12 @@ from pydantic import ValidationError
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
-from hourglass.releases.build import verify_source
 from hourglass.releases.bundle import pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES
 from hourglass.releases.manifest import Manifest, WorkflowEntry
 from hourglass.releases.selection import read_project
+from hourglass.releases.verification import verify_source
 
 SOURCE = {
     "hourglass.yaml": "workflows: [workflow.py]\n",

@@ -13,7 +13,7 @@ import pytest
 from agent.journal.sqlite import MARK_SUFFIX, Journal
 from agent.releases.folder import write_atomically
 from hourglass.cli.common.key_files import write_private_file
-from hourglass.releases.bundle import staged
+from hourglass.releases.staging import staged
 from hourglass.runtime import disk_sync
 
 F_FULLFSYNC = 51

@@ -20,7 +20,7 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.common.key_files import read_key
 from hourglass.keystores import encryption
 from hourglass.keystores.bn254 import write_keystore
-from hourglass.keystores.encryption import write_ethereum_keystore
+from hourglass.keystores.ethereum import write_ethereum_keystore
 from hourglass.secrets import slow_keystores
 
 QUICK = 16

@@ -10,7 +10,8 @@ from typer.testing import CliRunner
 from hourglass import Context, Workflow, moved_by, stake_weighted_median
 from hourglass.cli.app import app
 from hourglass.errors import DefinitionError
-from hourglass.project.workflow_files import executed_files, load_for_handlers
+from hourglass.project.executed_files import executed_files
+from hourglass.project.workflow_files import load_for_handlers
 from hourglass.workflow.review.definition_warnings import find_definition_warnings
 
 DEVIATIONS: Any = {"BTC/USD": "1%", "USDC/USD": "0.1%"}

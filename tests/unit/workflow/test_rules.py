@@ -17,10 +17,11 @@ from hourglass.project import trusted_files
 from hourglass.project.stated_rules import read_rules
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.releases.build import build_bundle, verify_source
+from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.diff import diff_bundles
+from hourglass.releases.verification import verify_source
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
 from hourglass.workflow.authoring.call_expiry import default_result_age_s

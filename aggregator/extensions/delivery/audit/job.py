@@ -37,7 +37,7 @@ from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import signers_of
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.certificate.stream_proofs import FeedSource, SubmittedTick, find_ticks
+from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick, find_ticks
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate, find_certificates
 from hourglass.chain.port import Block, Chain, ChainLog

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
-from hourglass.certificate.stream_proofs import FeedSource, SubmittedTick
+from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.delivery.contracts.feed_events import FeedValue, word_of
 from hourglass.workflow.identifiers import Attempt, BasisPoints, ExecutionId

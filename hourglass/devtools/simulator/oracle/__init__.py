@@ -7,6 +7,7 @@
 | `values` | the correct results of the simulated workflows |
 | `signatures` | the rules for observations and attestations |
 | `ticks` | the liveness of streams and alarms |
+| `alarms` | a keeper's executions |
 | `actions` | the signatures, calls and liveness of a `watch` |
 | `handovers` | the signatures of handovers, destination chains' tables, and the audit's alarms |
 

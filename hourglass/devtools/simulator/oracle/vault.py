@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from hourglass.certificate.certificates import EcdsaOperatorTable
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.fees.pools import StreamId
 from hourglass.devtools.simulator.oracle.money import (

@@ -6,7 +6,8 @@ Any contract can emit these events and name any stream.
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from hourglass.certificate.stream_proofs import FeedSource, StreamProof
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.submitted_ticks import FeedSource
 from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.port import Chain, ChainLog

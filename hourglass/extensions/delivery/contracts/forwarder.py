@@ -7,7 +7,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from hourglass.chain.contracts.builds import Build, creates
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import Block, Chain, ChainLog

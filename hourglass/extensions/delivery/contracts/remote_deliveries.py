@@ -10,8 +10,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, destination_advice
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints, open_sending_endpoint
-from hourglass.chain.endpoints.rpc import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.reading.scan_cache import ScanCache
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.chain.tables.operator_sets import read_latest_timestamp

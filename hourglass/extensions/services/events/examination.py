@@ -9,7 +9,7 @@ from shlex import quote
 from typing import NamedTuple
 
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S
-from hourglass.chain.executions.results import last_final_block
+from hourglass.chain.executions.report_finality import last_final_block
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.schedules.contracts.status import format_time

@@ -44,6 +44,7 @@ from hourglass.testing.fakes.chain.at_cost.recounts import Recounts
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
+from hourglass.testing.fakes.chain.cover_state import COVER
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES, perform_delivery_call
 from hourglass.testing.fakes.chain.fee_rules import (
     charge_execution,
@@ -58,7 +59,6 @@ from hourglass.testing.fakes.chain.handover_rules import perform_verifier_call
 from hourglass.testing.fakes.chain.meter_rules import MeterCall
 from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 from hourglass.testing.fakes.chain.rules import (
-    COVER,
     ExecutionPeriod,
     require_bn254_enabled,
     require_certificate_matches,

@@ -11,16 +11,9 @@ from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.calls import CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
+from hourglass.testing.fakes.chain.cover_state import COVER, Cover, CoverState, Offer, buyer_account_address
 from hourglass.testing.fakes.chain.fee_rules import quote_start
-from hourglass.testing.fakes.chain.rules import (
-    COVER,
-    Cover,
-    CoverState,
-    Offer,
-    buyer_account_address,
-    latest_table,
-    revert_error,
-)
+from hourglass.testing.fakes.chain.rules import latest_table, revert_error
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus

@@ -9,9 +9,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from hourglass.certificate.certificates import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.certification import AnyTable, decode_certificate
 from hourglass.certificate.digests import ecdsa_domain_separator
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, CallContract, Receipt, RevertedCall, SubmitPhaseResult

@@ -16,18 +16,18 @@ from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.certificate.stream_proofs import StreamSource
 from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
-from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
-from hourglass.common.keccak import keccak
+from hourglass.chain.tasks.open_tasks import TaskCreated, TaskVerified
+from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.errors import PointError, RefusedError, RevertedError
 from hourglass.testing.fakes.chain.at_cost.state import VaultState
 from hourglass.testing.fakes.chain.consumers import ReportedResult
+from hourglass.testing.fakes.chain.cover_state import CoverState
 from hourglass.testing.fakes.chain.fee_state import FeeState
 from hourglass.testing.fakes.chain.schedule_state import StoredRenewalAccount, StoredSchedule
 from hourglass.testing.fakes.chain.verifier_state import VerifierState
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import (
-    ADDRESS_BYTES,
     Address,
     BasisPoints,
     BlockNumber,
@@ -42,8 +42,6 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     WorkflowId,
 )
-
-COVER = Address(b"\xc0" * ADDRESS_BYTES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,50 +103,6 @@ class StoredForwarder:
     """The target and the calldata's prefix of each allowed call. None allows every call."""
     is_funded: bool = True
     """True if the creator's gas deposit covers the forwarder."""
-
-
-@dataclass(frozen=True, slots=True)
-class Offer:
-    """An underwriter's offer to insure executions of a workflow."""
-
-    underwriter: Address
-    workflow_id: WorkflowId
-    payload_hash: bytes
-    max_wei: int
-    """The maximum total amount that the offer insures at any one time."""
-    premium_bps: int
-    free_wei: int
-    covered_wei: int = 0
-    is_suspended: bool = False
-    """True if the offer is suspended. A payout suspends the offer until the underwriter renews it."""
-
-
-@dataclass(frozen=True, slots=True)
-class Cover:
-    """The insurance of one execution."""
-
-    buyer: Address
-    offer: int
-    amount_wei: int
-    """The insured amount, which becomes 0 on settlement."""
-    paid_wei: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class CoverState:
-    """The storage of the fake `ExecutionCover` contract, including the buyer accounts."""
-
-    balance_wei: int = 0
-    offers: tuple[Offer, ...] = ()
-    covers: Mapping[ExecutionId, Cover] = field(default_factory=dict)
-    owed_wei: Mapping[Address, int] = field(default_factory=dict)
-    buyers: Mapping[Address, Address] = field(default_factory=dict)
-    """Maps each `CoverAccount` address to the buyer that controls the account."""
-
-
-def buyer_account_address(buyer: Address) -> Address:
-    """Return the address of the account that starts a buyer's insured executions."""
-    return Address(keccak(COVER + buyer)[-ADDRESS_BYTES:])
 
 
 @dataclass(frozen=True, slots=True)

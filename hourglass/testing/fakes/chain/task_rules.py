@@ -8,7 +8,8 @@ from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.calls import SubmitTaskResult
 from hourglass.chain.port import Block
-from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified, TaskView
+from hourglass.chain.tasks.open_tasks import TaskCreated, TaskVerified
+from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import (
     ContractState,

@@ -15,7 +15,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, ONE_PHASE, THIRD_PARTY, WEIGHTS
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.rules import COVER, buyer_account_address
+from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 

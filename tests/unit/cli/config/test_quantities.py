@@ -25,7 +25,7 @@ from hourglass.operations.project.settings import ProjectConfig
 from hourglass.settings.abi_values import parse_value
 from hourglass.settings.loading import check_settings, load_settings, parse_raw_settings
 from hourglass.settings.model_fields import SettingPath
-from hourglass.settings.raw_settings import with_override
+from hourglass.settings.variables import with_override
 from hourglass.workflow.encoding.abi import parse_type
 
 ADDRESS = "0x" + "11" * 20

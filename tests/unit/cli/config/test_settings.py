@@ -19,7 +19,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.reasons import Reason
 from hourglass.settings.loading import check_settings, load_settings, parse_raw_settings
 from hourglass.settings.model_fields import SettingPath, format_setting_path
-from hourglass.settings.raw_settings import with_override
+from hourglass.settings.variables import with_override
 
 FILE = Path("node.yaml")
 CHAIN = f"""\

@@ -24,7 +24,7 @@ from hourglass.settings.loading import (
 )
 from hourglass.settings.model_fields import SettingPath, iter_setting_paths
 from hourglass.settings.node_type import NodeType
-from hourglass.settings.raw_settings import NULL_VALUE, variable_name, with_override
+from hourglass.settings.variables import NULL_VALUE, variable_name, with_override
 
 FILE = Path("node.yaml")
 LIST = "`hourglass config schema` lists all settings."

@@ -4,7 +4,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from hourglass.bls.curve import G1Point, G2Point
-from hourglass.certificate.certificates import Certificate, EcdsaCertificate, NonSignerWitness
+from hourglass.certificate.certificates import Certificate, NonSignerWitness
+from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.certificate.operator_table import OperatorInfo
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT, max_certificate_gas

@@ -3,8 +3,9 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from hourglass.certificate.certificates import Certificate, EcdsaOperatorTable
+from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, signers_of
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.chain.fees.pools import DAY_S, HOUR_S, PoolTable
 from hourglass.chain.fees.terms import MARGIN_GAS, overdraft_left
 from hourglass.testing.fakes.chain.at_cost.balances import Balances, due_ticks

@@ -3,7 +3,8 @@
 import pytest
 
 from aggregator.extensions.delivery.audit.feed_logs import STREAM_FEEDS, RuntimeTemplate
-from hourglass.chain.contracts.builds import PLACEHOLDER, Build, _word_operands, builds_of
+from hourglass.chain.contracts.builds import Build, builds_of
+from hourglass.chain.contracts.code_identity import PLACEHOLDER, _word_operands
 
 
 @pytest.mark.parametrize("build", [build for name in STREAM_FEEDS for build in builds_of(name)], ids=str)

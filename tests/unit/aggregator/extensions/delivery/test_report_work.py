@@ -18,8 +18,8 @@ from aggregator.extensions.delivery.metrics import remote_delivery_metric_famili
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.report_signatures import CertifiedReport
 from aggregator.timing import TimingConfig
-from hourglass.certificate.certificates import EcdsaCertificate
 from hourglass.certificate.digests import expiring_report_id, report_id
+from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.events.past_events import AllEvents

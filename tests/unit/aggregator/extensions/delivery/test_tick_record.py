@@ -15,7 +15,8 @@ from aggregator.extensions.delivery.audit.tick_record import (
     TickRecord,
     Verdict,
 )
-from hourglass.certificate.stream_proofs import FeedSource, StreamProof, SubmittedTick
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick
 from hourglass.extensions.delivery.contracts.feed_events import FeedValue
 from hourglass.workflow.identifiers import ZERO_ADDRESS, OperatorSetId
 from hourglass.workflow.streams.keyed.tree import KeyedTree

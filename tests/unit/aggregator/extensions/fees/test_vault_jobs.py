@@ -31,8 +31,9 @@ from aggregator.extensions.fees.metrics import overdue_family
 from aggregator.extensions.fees.record_store import MemoryStore
 from aggregator.extensions.fees.records import FeeRecords
 from hourglass.bls.signatures import SecretKey, default_backend, sign
-from hourglass.certificate.certificates import EcdsaOperator, EcdsaOperatorTable, certify
+from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import phase_message_hash
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator
 from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, SubmitPhaseResult
 from hourglass.chain.fees.pools import DAY_S, HOUR_S, PAGE_SIZE, AbsenceReport, Pools, PoolTable, Recounts
