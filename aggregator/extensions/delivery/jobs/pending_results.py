@@ -125,6 +125,8 @@ class PendingDelivery:
     """True if the delivery has let older unpaid ones try first. It does so once, as they may stay too expensive."""
     has_deferred: bool = False
     """True if the delivery has let a newer decision try first. It does so once, as that one may revert."""
+    was_seen_undelivered: bool = False
+    """True if this node has found the result missing on its destination chain. Never set on the source chain."""
     started: BlockNumber = UNKNOWN_BLOCK
     """The block in which the execution started."""
     leader_term: int = 0

@@ -16,7 +16,7 @@ from typing import Any
 
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
-from aggregator.extensions.delivery.jobs.reorg_watch import ReorgWatch
+from aggregator.extensions.delivery.jobs.reorg_watch import SAFE_AFTER_S, ReorgWatch
 from aggregator.read_retries import retry_forever
 from aggregator.report_signatures import CertifiedReport, ReportSignatures
 from aggregator.work.retries import WorkState
@@ -57,6 +57,10 @@ MAX_REMEMBERED_TABLES = 1_024
 CHECKS_UNTIL_CONFIRMED = 2
 """How many times the destination chain must show a delivery before it counts as done, and passes to the reorg watch."""
 REORG_POLL_S = 30.0
+OLD_RESULT_S = 3_600 + SAFE_AFTER_S
+"""The age at startup from which a delivered result is not watched for a reorg. It allows an hour for the source chain's
+finality and the delivery, and then the time after which a delivery is safe.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,21 +237,29 @@ class ReportWork(DeliveryWork):
             await asyncio.sleep(REORG_POLL_S)
             # The checks stay due, and the chain's other work reports a failed endpoint.
             with suppress(ChainError):
-                if await self._find_lost(self._reorg_watch.list_due(self.now)):
-                    await self._reopen_lost()
+                await self._check_due_deliveries()
 
-    async def _find_lost(self, deliveries: Iterable[PendingDelivery]) -> list[PendingDelivery]:
-        lost = []
-        for delivery in deliveries:
-            if await self.deliveries.remote.is_delivered(*delivery.workflow_phase, delivery.arguments.number):
-                self._reorg_watch.record_present(delivery, self.now)
-            else:
-                lost.append(delivery)
-        return lost
+    async def _check_due_deliveries(self) -> None:
+        # A reorg removes the latest deliveries, so the first read usually finds it.
+        for delivery in reversed(self._reorg_watch.list_due(self.now)):
+            if await self._is_lost(delivery):
+                await self._reopen_lost(delivery)
+                return
 
-    async def _reopen_lost(self) -> None:
-        """Reopen all lost deliveries together, so that they are sent again in their order."""
-        for delivery in await self._find_lost(self._reorg_watch.list_all()):
+    async def _is_lost(self, delivery: PendingDelivery) -> bool:
+        if not await self.deliveries.remote.is_delivered(*delivery.workflow_phase, delivery.arguments.number):
+            return True
+        self._reorg_watch.record_present(delivery, self.now)
+        return False
+
+    async def _reopen_lost(self, first_lost: PendingDelivery) -> None:
+        """Reopen all lost deliveries together, so that they are sent again in their order.
+
+        A delivery that was present a moment ago is read again, because the reorg may have come after that read.
+        """
+        others = [delivery for delivery in self._reorg_watch.list_all() if delivery is not first_lost]
+        lost = [delivery for delivery in others if await self._is_lost(delivery)]
+        for delivery in (first_lost, *lost):
             if self._reorg_watch.discard(delivery):
                 self.pending.reopen(delivery, self.now)
         self.wakeup.set()
@@ -306,6 +318,8 @@ class ReportWork(DeliveryWork):
         prepared = await super()._prepare_delivery(delivery)
         if isinstance(prepared, DeliverResult):
             delivery.progress.forget_rechecks()
+        if isinstance(prepared, DeliverResult) or prepared.outcome is not RefusalOutcome.DELIVERED:
+            delivery.was_seen_undelivered = True
         return prepared
 
     async def _diagnose_revert(self, delivery: PendingDelivery, error: RevertedError) -> None:
@@ -324,15 +338,29 @@ class ReportWork(DeliveryWork):
         self.delivered(delivery.arguments.execution_id)
         if delivery.progress.rechecks >= CHECKS_UNTIL_CONFIRMED:
             delivery.delivered = delivery.completed
-            self._reorg_watch.add(delivery, self.now)
+            if self._may_be_recent(delivery):
+                self._reorg_watch.add(delivery, self.now)
+
+    def _may_be_recent(self, delivery: PendingDelivery) -> bool:
+        """Return False for an old result that was delivered before this node looked. Every restart finds those."""
+        # A local failure, such as a missing quorum, may have hidden that the result was undelivered.
+        if delivery.was_seen_undelivered or delivery.progress.delays:
+            return True
+        confirmations = self._required_confirmations(delivery)
+        due_block = delivery.completed + (0 if confirmations == UNTIL_FINALIZED else confirmations)
+        return (self.pending.first - due_block) * self.turns.pace.block_s < OLD_RESULT_S
+
+    def _required_confirmations(self, delivery: PendingDelivery) -> int:
+        """Return the blocks that must follow the result's block, or `UNTIL_FINALIZED`."""
+        consumer = self.pending.get_consumer(*delivery.workflow_phase)
+        return 0 if consumer is None else consumer.confirmations or 0
 
     def earliest_start_time(self, delivery: PendingDelivery) -> float:
         """Return the time at which this node may send the delivery.
 
         Aggregators start to take turns once the result has the confirmations that the workflow's creator requires.
         """
-        consumer = self.pending.get_consumer(*delivery.workflow_phase)
-        confirmations = 0 if consumer is None else consumer.confirmations or 0
+        confirmations = self._required_confirmations(delivery)
         final = self._finalized if confirmations == UNTIL_FINALIZED else self._head - confirmations
         if final < delivery.completed:
             if confirmations == UNTIL_FINALIZED:

@@ -4,12 +4,13 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from support import samples
 
 from aggregator.event_dispatcher import EventDispatcher
+from aggregator.extensions.delivery.jobs.pending_results import PendingDeliveries
 from aggregator.extensions.delivery.jobs.reports import (
     CrossChainDeliveries,
     ReportWork,
@@ -170,6 +171,8 @@ class Elsewhere:
     delivered: list[int] = field(default_factory=list)
     asked: list[ReportRequest] = field(default_factory=list)
     sent: int = 0
+    watched: list[int] = field(default_factory=list)
+    """The execution's number in each read that checks for a late reorg."""
     limits: RemoteLimits | None = LIMITS
     rejects: bool = False
     to_predecessor: set[int] = field(default_factory=set)
@@ -193,6 +196,8 @@ class Elsewhere:
         named: ConsumerRegistration | None = None,
     ) -> bool:
         self._answer()
+        if named is None:
+            self.watched.append(number)
         return number in self.delivered or (named is None and number in self.to_predecessor)
 
     async def certify(self, request: ReportRequest, *_: object) -> CertifiedReport:
@@ -463,6 +468,55 @@ def test_the_checks_for_a_reorg_end_after_an_hour() -> None:
         assert work._reorg_watch.list_due(float("inf")) == []
 
     assert play(story).sent == 1
+
+
+@pytest.mark.parametrize(
+    ("age_s", "confirmations", "was_delivered", "is_watched"),
+    [
+        (3 * 3_600, 0, True, False),
+        (3 * 3_600, UNTIL_FINALIZED, True, False),
+        (3_600, 0, True, True),
+        (3 * 3_600, 0, False, True),
+        (3 * 3_600, 120, True, True),
+    ],
+)
+def test_after_a_restart_only_deliveries_that_may_be_recent_are_watched(
+    age_s: int, confirmations: int, was_delivered: bool, is_watched: bool
+) -> None:
+    past_block_s = 60
+    home = Home(final=1)
+    home.name(ELSEWHERE, confirmations)
+    home.complete(1)
+    home.blocks += [home.pool, *([] for _ in range(age_s // past_block_s))]
+    home.pool = []
+
+    async def story(_: Home, there: Elsewhere, work: ReportWork) -> None:
+        work.turns.set_block_time(past_block_s)
+        if was_delivered:
+            there.delivered.append(1)
+        await asyncio.sleep(120)
+        assert [delivery.state for delivery in work.pending.deliveries.values()] == ["delivered"]
+        there.watched.clear()
+        await asyncio.sleep(300)
+
+    assert bool(play(story, home).watched) is is_watched
+
+
+def test_after_a_loss_each_watched_delivery_is_read_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    reopen = Mock()
+    monkeypatch.setattr(PendingDeliveries, "reopen", reopen)
+
+    async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        for number in (1, 2, 3):
+            home.complete(number)
+        await asyncio.sleep(100)
+        there.delivered[:] = [1]
+        there.watched.clear()
+        await asyncio.sleep(150)
+
+    assert sorted(play(story).watched) == [1, 2, 3]
+    assert sorted(call.args[0].arguments.number for call in reopen.call_args_list) == [2, 3]
 
 
 def test_after_a_restart_nobody_signs_again_what_has_taken_effect() -> None:
