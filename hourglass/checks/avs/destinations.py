@@ -47,15 +47,15 @@ async def check_takeovers(deployment: AvsDeployment) -> AsyncIterator[CheckResul
         return
     listed = set(map(deployment.operator_set_id, config.operator_sets))
     for key, audit in (await audit_deployment(deployment)).sets.items():
-        # Forgers are known only while a false table fails a check of its own.
-        if audit.takeover is not None and not audit.takeover.is_by_forgers:
-            yield _grade_takeover(audit.takeover, key, deployment.source.chain_id)
-        for chain_id, chain in audit.chains.items():
+        for chain_id, chain in audit.all_chains.items():
             if chain.comparison.false_table is not None and key not in listed:
                 about = f"operator set {key.number}, chain {chain_id}"
                 yield replace(grade_false_table(chain.comparison.false_table, chain_id), about=about)
             elif chain.takeover is not None:
-                yield _grade_takeover(chain.takeover, key, chain_id)
+                # Forgers are known only while a false table fails a check of its own.
+                is_reported = chain is audit.stake_chain and chain.takeover.is_by_forgers
+                if not is_reported:
+                    yield _grade_takeover(chain.takeover, key, chain_id)
 
 
 def _grade_takeover(takeover: Takeover, key: OperatorSetId, chain_id: int) -> CheckResult:

@@ -120,13 +120,13 @@ async def _require_safe_tables(connect: ConnectChains, chain_id: int) -> None:
 
 
 def _find_objection(audit: SetAudit, key: OperatorSetId, chain_id: int) -> ChainError | None:
-    destination = audit.chains.get(chain_id)
-    if destination is not None and (table := destination.comparison.false_table) is not None:
+    chain = audit.all_chains[chain_id]
+    if (table := chain.comparison.false_table) is not None:
         detail = f"The guard stays stopped, because block {table.block} stored a false table of operator set {key}."
         error = ChainError(Reason.TABLE_FALSE, detail)
         error.advice = "Reset the chain with `hourglass avs apply` first."
         return error
-    if (takeover := (destination or audit).takeover) is not None:
+    if (takeover := chain.takeover) is not None:
         reason = Reason.TABLE_FALSE if takeover.is_by_forgers else Reason.TABLE_OVERDUE
         error = ChainError(reason, f"The guard stays stopped. {describe_takeover(takeover, key)}")
         error.advice = FORGERS_ADVICE if takeover.is_by_forgers else LEAVERS_ADVICE

@@ -38,7 +38,7 @@ LEAVERS_ADVICE = (
 
 @dataclass(frozen=True, slots=True)
 class ChainAudit:
-    """An operator set on one destination chain."""
+    """An operator set on one chain."""
 
     now: int
     comparison: Comparison
@@ -66,11 +66,14 @@ class SetAudit:
     rule: TakeoverRule
     chains: Mapping[int, ChainAudit]
     """The destination chains, by their IDs."""
+    stake_chain_id: int
+    stake_chain: ChainAudit
+    """The stake chain, which has only true tables and no terms for handovers."""
 
     @property
-    def takeover(self) -> Takeover | None:
-        """The weakness of the stake chain, which has only true tables."""
-        return self.rule.find_takeover(self.tables[-1].timestamp if self.tables else 0, min_stake=0)
+    def all_chains(self) -> Mapping[int, ChainAudit]:
+        """The stake chain and then the destination chains, by their IDs."""
+        return {self.stake_chain_id: self.stake_chain, **self.chains}
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +142,8 @@ async def audit_avs(
         key: await _read_set(source, destinations, verifier, key) for key, verifier in verifiers.items()
     }
     forgers = await _find_forgers(readings.values())
-    return AvsAudit(forgers, {key: await _judge_set(reading, forgers) for key, reading in readings.items()})
+    sets = {key: await _judge_set(reading, forgers, source.chain_id) for key, reading in readings.items()}
+    return AvsAudit(forgers, sets)
 
 
 async def _read_set(
@@ -157,7 +161,7 @@ async def _read_set(
     return _SetReading(key, original, copies, roster)
 
 
-async def _judge_set(reading: _SetReading, forgers: Forgers) -> SetAudit:
+async def _judge_set(reading: _SetReading, forgers: Forgers, stake_chain_id: int) -> SetAudit:
     key, original, copies, roster = reading
     tables = await original.read_tables_after(key, max(0, original.block.timestamp - OWN_TABLE_LIFETIME_S))
     weights = [decode_weights(table) for table in tables]
@@ -173,7 +177,10 @@ async def _judge_set(reading: _SetReading, forgers: Forgers) -> SetAudit:
         int(copy.chain.chain_id): await _audit_chain(copy.verifier, key, copy.comparison, rule)
         for copy in copies
     }
-    return SetAudit(tables, rule, chains)
+    latest = tables[-1] if tables else None
+    takeover = rule.find_takeover(latest.timestamp if latest else 0, min_stake=0)
+    stake_chain = ChainAudit(original.block.timestamp, Comparison(), latest, takeover=takeover)
+    return SetAudit(tables, rule, chains, stake_chain_id, stake_chain)
 
 
 async def _audit_chain(
