@@ -70,6 +70,7 @@ class Ticket:
     """One message's place, from its arrival until it has been handled."""
 
     size: int
+    """The message's size in bytes."""
     is_tick: bool
     lane: "Lane | None" = None
     """The lane in which the message runs or waits. None while the message is in the intake."""

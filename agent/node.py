@@ -189,6 +189,7 @@ class AgentNode:
     """The task that receives requests. Empty while the agent is starting or stopping."""
     invitations: Invitations = field(default_factory=Invitations)
     signer_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
+    """The public keys that the signer last reported."""
     journal_failure: SignerError | None = None
     """The error from the latest journal heartbeat, or None if it succeeded."""
     _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)

@@ -76,7 +76,9 @@ class GrpcPerformer(BuiltinReducers):
     _channel: grpc.aio.Channel | None = None
     _address: str = ""
     _synced: bool = False
+    """True if `StartSync` has completed on this connection."""
     _starting: asyncio.Task[str | None] | None = None
+    """The `StartSync` call in progress, if any."""
     _served_at: float = float("-inf")
     """The event loop time of the last successful health check."""
     _probe_lock: asyncio.Lock = field(default_factory=asyncio.Lock)

@@ -55,6 +55,7 @@ class PerformerCall:
     open_chain: OpenChain = field(default=open_no_chain, repr=False, compare=False)
     """Opens any of the operator's chains. The performer restricts it to the chains that the workflow declares."""
     event_position: EventPosition | None = None
+    """The position of the event that started the execution."""
     phases: tuple[PhaseDefinition, ...] = field(default=(), repr=False, compare=False)
     """All phases of the workflow, which name the dependencies in a JSON phase."""
     state_block: int | None = None
@@ -84,7 +85,9 @@ class Reduction:
     phase_index: PhaseIndex
     phase: PhaseDefinition
     observations: Sequence[tuple[bytes, StakeWeight]]
+    """Each encoded observation, with its operator's stake weight."""
     execution_id: ExecutionId | None = field(default=None, compare=False)
+    """The execution, for the log."""
     quorum: int = field(default=0, compare=False)
     """The stake that meets the phase's threshold, in the unit of the observations' weights."""
 

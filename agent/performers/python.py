@@ -90,6 +90,7 @@ class PythonPerformer:
     _tasks: asyncio.TaskGroup
     confinement: Confinement | None = None
     release: bytes | None = None
+    """The digest of the release that the workflows belong to."""
     egress: Egress | None = None
     release_rules: Rules = Rules.UNSTATED
     workflow_egress: dict[bytes | None, Egress] = field(default_factory=dict)
@@ -120,6 +121,7 @@ class PythonPerformer:
     _poll_intervals: dict[tuple[bytes, int], int] = field(default_factory=dict)
     """The condition polling intervals that workflows specify, by definition hash and phase index."""
     _task_workflow_index: int | None = None
+    """The index of the workflow that handles TaskMailbox tasks, if any."""
     _worker: PythonProcess | None = None
     _draining: set[PythonProcess] = field(default_factory=set)
     """Workers with outdated code that are still finishing calls after a reload."""

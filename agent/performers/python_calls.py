@@ -42,6 +42,7 @@ class RequestCalls:
     outages: OutageWatch
     tasks: set[asyncio.Task[None]] = field(default_factory=set)
     reasons: frozenset[Reason] = frozenset()
+    """The failure reasons that the services have returned."""
 
 
 @dataclass(slots=True)

@@ -72,6 +72,7 @@ class PythonProcess:
     responses_transport: asyncio.ReadTransport
     output: asyncio.Task[None]
     quota: Quota | None = None
+    """The author's quota, if the process is confined."""
     lifeline: ExitStack = field(default_factory=ExitStack)
     """Closes the pipe that ties an unconfined process to the agent. See `tie_to_agent`."""
     calls: CallServer = field(init=False)
@@ -81,6 +82,7 @@ class PythonProcess:
     the process, possibly before the process exits.
     """
     kill_reason: str = ""
+    """The reason why the agent killed the process, if it did."""
     has_violated: bool = False
     """True if the agent killed the process for exceeding a limit or breaking the protocol."""
     _is_killed: bool = False

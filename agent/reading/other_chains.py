@@ -77,6 +77,7 @@ class OtherChain:
 
 
 OtherChains = Mapping[int, OtherChain]
+"""The chains for which an operator has endpoints, by chain ID."""
 
 
 def other_chain(config: AgentChainConfig, rpc: RpcConnection) -> OtherChain:

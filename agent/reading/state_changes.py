@@ -66,6 +66,7 @@ class StateChanges:
 
     chain: Chain
     on_scan: Callable[[Scan], None]
+    """Called with every scan, in order."""
     latest: Scan | None = None
     _paused_until: float = float("-inf")
     _failure: tuple[float, ChainError] | None = None
@@ -73,6 +74,7 @@ class StateChanges:
     _unsettled: list[Scan] = field(default_factory=list)
     """The scan after whose head the next log query starts, and all later scans."""
     _seen: frozenset[ChainLog] = frozenset()
+    """The logs that the previous query returned."""
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def scan(self, not_before: float) -> Scan | None:

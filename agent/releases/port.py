@@ -26,6 +26,7 @@ class ReleaseReport:
     announcement: Announcement
     state: ReleaseState
     previous: Announcement | None
+    """The earlier release with which a review compares this release."""
     decision: str
     """The decision that the agent last logged, as in `ReleaseRecord.decision`."""
     decided_at: int

@@ -73,6 +73,7 @@ from messages.types import (
 AggregatorMessage = PhaseRequest | Proposal | ShortProposal | TickCertificate | SeriesProposal
 
 MAX_DETAIL_LENGTH = 256
+"""Maximum length of a refusal's detail text, in characters."""
 DETAIL_TAIL_LENGTH = 60
 """Number of trailing characters preserved when a detail is truncated. An exception's file and line appear there."""
 PUBLIC_DETAIL_REASONS = frozenset(
@@ -126,6 +127,7 @@ class Rejection:
     advice: str = field(default="", compare=False)
     """Advice for the operator's log that replaces the reason code's default advice. Optional."""
     is_about_release: bool = field(default=False, compare=False)
+    """True if a release's code serves the phase."""
     omitted: tuple[CertifiedTick, ...] | None = field(default=None, compare=False)
     """The certified ticks that a proposed series lacks."""
     frames: str = field(default="", compare=False)

@@ -28,6 +28,7 @@ class OutdatedPeers:
     _latest: dict[bool, tuple[PhaseRequest, float]] = field(default_factory=dict)
     """The latest such request and its time, by whether its aggregator is the outdated node."""
     _observation: Observation | None = None
+    """This operator's latest observation."""
     _logged_at: float = float("-inf")
 
     def record_request(self, request: PhaseRequest) -> None:

@@ -68,6 +68,7 @@ class OperatorKeys:
     """All of an operator's signing keys, local or remote."""
 
     identity: Address | EcdsaSigner
+    """The operator's address, or the key of that address if the node holds it."""
     bls: Mapping[OperatorSetId, BlsSigner] = field(default_factory=dict)
     """The key for each BN254 operator set. A key can be registered only once, so each set has its own key."""
     ecdsa: Mapping[OperatorSetId, EcdsaSigner] = field(default_factory=dict)

@@ -37,6 +37,7 @@ from messages.fields import MAX_DETAIL_CHARACTERS
 from messages.types import Attestation, Observation, Proposal
 
 WeightedObservation = tuple[bytes, StakeWeight]
+"""An operator's encoded observation, and its stake."""
 
 
 MAX_TREES = 256

@@ -228,6 +228,7 @@ class LocalBlsSigner:
 
 
 Entry = tuple[G2Point, G1Point]
+"""A public key and its signature."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from hourglass.runtime.work_budget import Work
 from hourglass.secrets.redaction import redact
 
 MAX_MIRRORS = 8
+"""How many of an announcement's mirrors are tried."""
 MIN_CHARGE_BYTES = 256 * 1024
 """The least that one source costs of a budget. It covers headers, metadata and an oversized chunk."""
 SOURCE_TIMEOUT_S = 120.0

@@ -250,6 +250,7 @@ TRANSIENT_CODES = frozenset(
 )
 """JetStream's codes for temporary states that have a 4xx status, like a rejection (nats-server's errors.json)."""
 TRANSIENT_REASONS = frozenset({Reason.BUS_UNREACHABLE, Reason.BUS_FULL})
+"""Reason codes of transient failures, which are retried quickly."""
 
 Error = (nats.errors.Error, nats.js.errors.Error, asyncio.TimeoutError, OSError)
 

@@ -54,6 +54,7 @@ class NatsConnection:
     jetstream: JetStreamContext
     streams: NatsStreams
     publisher: Publisher | None = None
+    """This connection's publisher, created on first use."""
     _reconnect_lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...], limit_s: float | None = None) -> None:

@@ -201,6 +201,7 @@ class DurableConsumer:
     _next_check_at: float = 0.0
     """Event loop time until which health checks are skipped."""
     _failure: Reason | None = None
+    """Why the latest subscription ended."""
     _backlog: Backlog | None = None
     """The stream's backlog when this subscription began. It is cleared when the first newer message arrives."""
     _caught_up_at: float = -inf

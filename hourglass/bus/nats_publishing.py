@@ -52,6 +52,7 @@ class Publisher:
     """Futures for the payload and headers of pending acknowledgements, by reply subject."""
     _count: int = 0
     stored: int = 0
+    """Number of messages that the server has acknowledged as stored."""
     _omit_ttl_until: float = 0.0
 
     @classmethod

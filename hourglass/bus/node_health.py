@@ -51,6 +51,7 @@ class NodeHealth:
     """The node's active consumers by name, kept current by the bus."""
     clock_ahead_s: float = 0.0
     _next_permission_check_at: float = 0.0
+    """Event loop time of the next permission check."""
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None) -> None:
         """Raise BusError unless the node can work with the bus. See `port.Bus.check`."""

@@ -144,6 +144,7 @@ class LeafNodeSite:
 
     public_key: str
     users: Mapping[str, User]
+    """The nodes that connect through the leaf node, by name."""
 
 
 def render_cluster_users(

@@ -50,6 +50,7 @@ FIRST_AFFECTED_VERSION = (2, 12)
 """The first NATS version with this problem. Earlier versions elect a leader without help."""
 
 StreamState = Mapping[str, Any]
+"""The server's response to a stream info request."""
 
 
 def is_leaderless(stream: StreamState) -> bool:

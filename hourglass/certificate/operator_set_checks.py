@@ -68,6 +68,7 @@ class OperatorSetState:
     max_staleness_s: int
     """How long the set's tables stay valid, in seconds. 0 means no limit."""
     total_weights: tuple[StakeWeight, ...]
+    """The total stake in the latest table, per stake weight type."""
     table: AnyTable | None
     """The latest operator table. None if the set has no table, or if the verifier cannot list the table's operators."""
     keys_end: ChainTime | None = None

@@ -49,6 +49,7 @@ class Membership(Generic[Row]):
     """Membership and stake lookups shared by BN254 and ECDSA operator tables."""
 
     operators: tuple[Row, ...]
+    """The members, in index order."""
 
     def check_members(self) -> None:
         """Raise ValueError for an invalid table: no members, a repeated member, or rows with different numbers of

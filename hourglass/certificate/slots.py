@@ -68,7 +68,9 @@ class ContractKind(StrEnum):
     """The kind of contract that a slot belongs to, which determines the signed message hash."""
 
     PHASE = "phase"
+    """A workflow phase in a `WorkflowStateMachine`."""
     TASK = "task"
+    """A task in EigenLayer's `TaskMailbox`."""
     REPORT = "report"
     """A cross-chain report of a phase's result, from the `Reports` contract."""
 

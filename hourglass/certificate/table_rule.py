@@ -95,7 +95,9 @@ class TableFacts:
     as_of: int
     """The timestamp of the chain's head."""
     timestamp: int
+    """The reference timestamp of the table that these facts describe."""
     latest: int
+    """The reference timestamp of the set's latest table on the chain."""
     total_stake: int | None
     """The stake in the first stake weight type, or None if the chain lacks the table."""
     is_disabled: bool = False

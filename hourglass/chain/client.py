@@ -52,6 +52,7 @@ class EvmChain(ContractCalls):
     scans: ScanCache | None = field(default=None, repr=False)
     head_notifier: HeadNotifier = field(default_factory=HeadNotifier, init=False)
     max_lag: LagLimit = field(default_factory=LagLimit, init=False)
+    """Maximum allowed lag of the endpoint's head block."""
 
     def __post_init__(self) -> None:
         """Create the helper objects and expose their methods on this client."""

@@ -94,6 +94,7 @@ class ChainLog:
     log_index: int = field(default=0, compare=False)
     """The zero-based index of the log within its block."""
     block_hash: bytes = field(default=b"", compare=False, repr=False)
+    """The hash of the log's block, or empty if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -42,6 +42,7 @@ class Logger:
 
 
 PERIOD_S = 600.0
+"""Interval after which the repetition counters are reset."""
 MAX_KINDS = 1_024
 """The maximum number of kinds of log line that are counted separately. Any further kinds share one counter until the
 counters are reset.

@@ -52,6 +52,7 @@ LOCAL_FEES = FeesConfig.model_validate(DEFAULT_FEES | {"stream_window_s": 60})
 
 
 OperatorSetRef = int | OperatorSetId
+"""An operator set ID, or just the number of an operator set of `LOCAL_AVS`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +67,7 @@ class OperatorRegistration:
     keys: SecretKey | Mapping[OperatorSetRef, SecretKey]
     weights: Mapping[OperatorSetRef, tuple[int, ...]]
     ecdsa_keys: Mapping[OperatorSetRef, Address] = field(default_factory=dict)
+    """The operator's ECDSA signing addresses, by operator set."""
 
     def key(self, operator_set_ref: OperatorSetRef) -> SecretKey:
         """The operator's key in this set."""
@@ -81,6 +83,7 @@ class Deployment:
     implementation: Address
     operator_table: Address
     ecdsa_table: Address
+    """The table of operator sets that sign with ECDSA."""
     judge: Address
     """The `EquivocationJudge` contract, which verifies slashing evidence and removes slashed stake from the operator
     table.
@@ -288,6 +291,7 @@ class DeploymentScript:
     prices: StoragePrices
     max_gas_limit: int = 0
     steps: list[tuple[str, str]] = field(default_factory=list)
+    """Each step's name and raw transaction."""
 
     def deploy(self, contract: str, *arguments: object) -> Address:
         """Queue the deployment of a named contract, and return its future address."""

@@ -84,6 +84,7 @@ class NodeLaunch:
 
     arguments: tuple[str, ...]
     environment: dict[str, str]
+    """The complete environment."""
     folder: str
 
     def to_json_line(self) -> bytes:

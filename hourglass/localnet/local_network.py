@@ -125,6 +125,7 @@ class OperatorPlan:
     access: HandlerAccess = field(default_factory=HandlerAccess, kw_only=True)
     """The secrets and mock servers for `ctx.http`."""
     environment: Mapping[str, str] = field(default_factory=dict)
+    """The handlers' environment."""
     performer: Mapping[str, Any] | None = None
     """The gRPC performer, as in the agent's settings."""
     releases: Mapping[str, Any] | None = None
@@ -152,6 +153,7 @@ class NetworkPlan:
     operator_sets: tuple[OperatorSetRef, ...] = DEFAULT_OPERATOR_SETS
     aggregators: int = 1
     ecdsa_sets: tuple[OperatorSetRef, ...] = ()
+    """The operator sets that sign with ECDSA."""
     tasks: Mapping[OperatorSetRef, TaskTerms] = field(default_factory=dict)
     """The operator sets that also run TaskMailbox tasks. The TaskMailbox is deployed only if there is at least one."""
     pace: Mapping[str, float] = field(default_factory=dict)
@@ -172,6 +174,7 @@ class NetworkPlan:
     """If True, the bus uses TLS, keys and permissions."""
     api_port: int = 0
     streams_ports: tuple[int, ...] = ()
+    """The `public_streams` ports of the first aggregators."""
     collector: str | None = None
     """The URL to which all nodes send traces."""
     reload: bool = False

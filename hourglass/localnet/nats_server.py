@@ -68,6 +68,7 @@ class NatsServer:
     limits: str = ""
     """Additional settings for the JetStream section of the server's configuration."""
     more: str = ""
+    """Additional settings for the server's configuration file."""
     process: asyncio.subprocess.Process | None = None
 
     @property

@@ -59,6 +59,7 @@ class OperatorSecrets:
     bls: Mapping[OperatorSetRef, SecretKey]
     """One BLS key per operator set, since a key can be registered only once."""
     ecdsa: Mapping[OperatorSetRef, Account]
+    """One key per operator set that signs with ECDSA."""
 
     @classmethod
     def generate(
@@ -140,6 +141,7 @@ class HandlerAccess:
     """
 
     secrets: Mapping[str, str] = field(default_factory=dict)
+    """The value of each secret, by name."""
     bindings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     """The rules for each secret: which hosts may receive it, and in which part of a request. The format is that of the
     agent's settings.

@@ -25,6 +25,7 @@ READY_TIMEOUT_S = 120.0
 STOP_TIMEOUT_S = 10.0
 """Seconds to wait between SIGTERM and SIGKILL, the same as Docker's default."""
 SETTINGS_ENV_PREFIX = "HOURGLASS_"
+"""The prefix of variables that override a node's settings."""
 TRACEBACK_ENV_VAR = "HOURGLASS_TRACEBACK"
 LOG_TAIL_CHARS = 2_000
 """The number of trailing log characters to show when a node fails to start."""
@@ -74,6 +75,7 @@ class ForkServerClient:
 
 
 _FORK_SERVERS: list[ForkServerClient] = []
+"""The running fork server, if any."""
 
 
 def preload() -> None:

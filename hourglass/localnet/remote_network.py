@@ -38,6 +38,7 @@ BUS = "bus"
 API_PORT = 9000
 """The API port of the container images. On a single machine, aggregators use consecutive ports starting here."""
 AGENTS_PORT = 9100
+"""The port of the first agent's API on one machine."""
 OBSERVER = "observer-console"
 
 
@@ -51,6 +52,7 @@ class RemoteNetworkPlan:
     workflows: tuple[str, ...]
     operator_sets: tuple[OperatorSetRef, ...]
     rpc_url: str
+    """The chain's RPC URL as seen from the nodes."""
     bus: tuple[Server, ...]
     environment: Mapping[str, str] = field(default_factory=dict)
     """The environment variables of the handlers. In each value, `{name}` is replaced with the operator's name."""
@@ -73,7 +75,9 @@ class RemoteNetwork:
     folder: Path
     deployment: Deployment
     operators: Mapping[str, Address]
+    """The operators' addresses, by node name."""
     aggregators: Mapping[str, Address]
+    """The aggregators' addresses, by node name."""
 
 
 async def write_network(plan: RemoteNetworkPlan, chain: DevelopmentChain, folder: Path) -> RemoteNetwork:

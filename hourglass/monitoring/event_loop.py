@@ -22,7 +22,9 @@ class EventLoopLag:
     """Tracks the longest recent delay of the event loop."""
 
     _current_max: float | None = None
+    """The maximum lag in the current window."""
     _previous_max: float = 0.0
+    """The maximum lag in the previous window."""
     _window_end: float = 0.0
 
     @property

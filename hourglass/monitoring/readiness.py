@@ -62,7 +62,9 @@ class ReadinessCheck:
 
     name: str
     run: Callable[[], Awaitable[object]]
+    """Runs the check, and raises a `HourglassError` with the reason if the check fails."""
     timeout_reason: Reason
+    """The reason code to report if the check times out."""
     reuse_for_s: float = 0.0
     """Seconds for which alerts may reuse this check's result after the check has passed.
 
@@ -96,6 +98,7 @@ class NodeDependencies:
     access: Access | None = None
     """The bus permissions that the node needs, or None to skip the permission check."""
     head: Block | None = None
+    """The head block as of the last chain check."""
     certified_until: float | None = None
     """The earliest expiry time of the bus servers' TLS certificates, as a Unix timestamp.
 

@@ -79,9 +79,11 @@ class Span:
     parent: SpanContext | None
     attributes: Attributes
     started_at: float = field(default_factory=lambda: asyncio.get_running_loop().time())
+    """The start time on the event loop's clock."""
     ended: float | None = None
     """The time at which the span ended. If None, the time at which the span is reported is used."""
     reason: Reason | None = None
+    """The reason code if the operation failed."""
 
     def child(self, name: str) -> "Span":
         """Start a child span with the same attributes."""

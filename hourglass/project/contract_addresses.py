@@ -26,6 +26,7 @@ ADDRESSES = "addresses.json"
 CHAIN = "HOURGLASS_PROJECT_CHAIN"
 """Environment variable with the chain ID for address lookups. Commands and agents set it automatically."""
 LOCAL_CHAIN = 31_337
+"""The chain ID of local networks, and the default chain ID."""
 FORK_CHAIN = 31_339
 """The chain ID of a local network that forks another chain. Its addresses thereby replace those of no other network."""
 LOCAL_SOURCE_CHAINS = (LOCAL_CHAIN, FORK_CHAIN)

@@ -26,6 +26,7 @@ class Bundle:
     digest: bytes
     """The SHA-256 of `data`."""
     data: bytes = field(repr=False, compare=False)
+    """The archive."""
     manifest: Manifest = field(compare=False)
     files: Mapping[str, bytes] = field(repr=False, compare=False)
     """Maps the path of each file to its content, sorted by path. The manifest is not included."""

@@ -25,6 +25,7 @@ class IndexResponse:
     status: int
     content_type: str
     url: str
+    """The URL after any redirects."""
     read: Callable[[], Awaitable[bytes]]
     """Returns the next chunk of the body, or empty bytes at its end."""
 

@@ -19,6 +19,7 @@ from hourglass.secrets.files import decode_text
 
 PYPROJECT = "pyproject.toml"
 PROVIDED_PACKAGES = (OWN_PACKAGE, "httpx")
+"""The packages that every agent provides to releases."""
 GLIBC_MINOR = 36
 """The minor version of glibc in the agent's image, which is based on Debian 12."""
 TYPICAL_PATCH = 99

@@ -140,6 +140,7 @@ class Lock:
     file: str = ""
     dependencies: tuple[Dependency, ...] = ()
     requires_python: str = ""
+    """The Python versions for which the dependencies were resolved."""
     wheels: Mapping[str, str] = field(default_factory=dict)
     """The file name of each wheel, by its SHA-256."""
     indexes: tuple[str, ...] = ()

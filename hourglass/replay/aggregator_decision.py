@@ -56,6 +56,7 @@ class ReplayedDecision:
     used.
     """
     after_s: float
+    """Seconds from the attempt's first message to the decision."""
 
 
 def replay_decision(attempt: RecordedAttempt, backend: Backend, entropy: Entropy) -> ReplayedDecision | None:

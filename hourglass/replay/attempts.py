@@ -40,6 +40,7 @@ class RecordedAttempt:
     account is a listed aggregator. Otherwise it is the first listed aggregator.
     """
     messages: tuple[RecordedMessage, ...]
+    """The attempt's bus messages, oldest first."""
 
     @property
     def status(self) -> PhaseStatus:

@@ -31,6 +31,7 @@ from hourglass.workflow.streams.series import decode_certified_value
 from messages.types import Proposal, ShortProposal
 
 MAX_CHARACTERS = 120
+"""Maximum number of characters of a result that are displayed."""
 NO_TICKS = "the recording contains no ticks"
 FORBIDDEN_READS = (Reason.TOO_MANY_READS, Reason.CHAIN_NOT_DECLARED)
 

@@ -15,6 +15,7 @@ class RecordedEvent:
     """A state machine event in a recording."""
 
     at: ChainTime
+    """The timestamp of the event's block."""
     event: ExecutionEvent
     certificate: bytes = b""
     """For a `PhaseCompleted` event, the ABI-encoded certificate from its transaction. Empty if it was not found."""
@@ -43,7 +44,9 @@ class Recording:
     events: tuple[RecordedEvent, ...]
     """The execution's events in chain order, starting with `WorkflowExecutionStarted`."""
     tables: tuple[AnyTable, ...]
+    """The operator tables that the execution's attempts pinned."""
     messages: tuple[RecordedMessage, ...]
+    """The execution's bus messages, oldest first."""
 
     @property
     def execution_id(self) -> ExecutionId:

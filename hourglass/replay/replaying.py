@@ -147,6 +147,7 @@ class _VerifiedSignatures:
     """The result of verifying the signatures that the table's operators sent for one attempt."""
 
     valid: dict[Digest, dict[Address, Signature]] = field(default_factory=lambda: defaultdict(dict))
+    """The valid attestation signatures, by digest and operator."""
     observations: int = 0
     attestations: int = 0
     invalid: list[Address] = field(default_factory=list)

@@ -157,6 +157,7 @@ def _redact_url(url: re.Match[str]) -> str:
 
 
 def _split_authority(rest: str) -> tuple[str, str]:
+    """Split a URL without its scheme into the authority and the remainder."""
     end = next((index for index, character in enumerate(rest) if character in "/?#"), len(rest))
     return rest[:end], rest[end:]
 

@@ -21,6 +21,7 @@ SECRET_FILE_SETTINGS = frozenset(
         "token_file",
     }
 )
+"""Settings that name a file with an unencrypted secret."""
 
 
 def referenced_files(settings: BaseModel, names: Collection[str]) -> list[Path]:

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Union, get_args, get_origin
 from pydantic import BaseModel
 
 SettingPath = tuple[str | int, ...]
+"""The names and list indexes that lead to a setting."""
 SAFE_NAME_PATTERN = re.compile(r"[\w-]{1,42}")
 """Matches text that is safe to print as a setting's name in an error.
 

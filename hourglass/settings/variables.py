@@ -33,6 +33,7 @@ from hourglass.settings.yaml_text import YamlText, YamlTextError
 PREFIX = "HOURGLASS_"
 NESTING_SEPARATOR = "__"
 NULL_VALUE = "null"
+"""The value that unsets an optional setting."""
 TYPO_SIMILARITY_CUTOFF = 0.85
 """The similarity, from 0 to 1, at which an unknown environment variable counts as a misspelled setting.
 

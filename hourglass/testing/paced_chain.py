@@ -32,6 +32,7 @@ class PacedChain:
     block_s: float
     start: int = 0
     start_time: int = 0
+    """The timestamp of block `start`."""
     late_s: tuple[float, float] = (0.0, 0.0)
     """The minimum and maximum delay before a block becomes visible. The maximum must be less than the block time."""
     round_trip_s: float = 0.0

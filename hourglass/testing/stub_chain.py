@@ -32,6 +32,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Cha
 
 BLOCK_S = 12
 ChainSpecs = Mapping[int, MockContracts]
+"""The mock contracts of each chain, by chain ID."""
 
 
 def mock_block_hash(number: int) -> bytes:

@@ -31,6 +31,7 @@ from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
 CORE = load_contract("LocalCore")
+"""The local mock, whose ABI has the functions of EigenLayer's AllocationManager, DelegationManager and StrategyManager."""
 REGISTRAR = load_contract("WorkflowAVSRegistrar")
 BN254 = 2
 """The value of EigenLayer's `CurveType` for BN254."""
@@ -41,6 +42,7 @@ class KeyChangeStep(Enum):
     """The next step in a key rotation."""
 
     LEAVE = auto()
+    """Leave the operator set."""
     WAIT = auto()
     """Wait until the operator is no longer slashable in the operator set."""
     EXCHANGE = auto()
@@ -54,6 +56,7 @@ class OperatorKeyState:
     """A snapshot of an operator's key and membership in an operator set."""
 
     key: G1Point | None
+    """The registered key, or None if the operator has registered none for this set."""
     is_member: bool
     is_slashable: bool
 

@@ -33,6 +33,7 @@ class Announcement:
     """A label that groups the releases of one project. The contract accepts only printable ASCII without spaces."""
     digest: bytes
     size: int
+    """The bundle's size in bytes."""
     mirrors: tuple[str, ...]
     """URLs of the bundle, in printable ASCII. The creator can replace them later."""
     announced_at: ChainTime

@@ -41,6 +41,7 @@ class NextCalls:
 
     operation: Operation
     schedule: CallContract | None
+    """The call that schedules the operation, unless it is scheduled."""
     execute: CallContract | None
     """The call that executes the operation, if it is due or the timelock has no delay. It follows `schedule`."""
 

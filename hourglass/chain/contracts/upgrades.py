@@ -68,6 +68,7 @@ class UpgradePlan:
     then: Implementation | None
     """The target implementation, or None if the state machine already uses it."""
     former: Implementation | None
+    """The implementation that preceded the current one, if any."""
     upgraders: tuple[Address, ...]
     missing: Mapping[str, bytes]
     """The creation code of the contracts that must be deployed first, by name."""

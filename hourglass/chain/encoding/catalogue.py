@@ -12,6 +12,7 @@ from typing import Any
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, Contract
 
 Parameter = dict[str, Any]
+"""A parameter as in an ABI: its name and type, and the components of a struct."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import PROVIDER_LIMIT_REASONS, Reason
 
 Advise = Callable[[Reason], str]
+"""A function that returns the remedy for a reason code on a specific chain."""
 
 
 class RpcWrapper:

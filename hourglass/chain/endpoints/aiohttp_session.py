@@ -21,6 +21,7 @@ class HttpResponse(NamedTuple):
     """The response body, or None if it exceeds the size limit."""
     retry_after: str = ""
     location: str = ""
+    """The target of a redirect."""
 
 
 class ServerDisconnectedError(ConnectionError):

@@ -32,9 +32,13 @@ class RangeSize:
     """An adaptive block range size that finds the endpoint's limit by bisection."""
 
     blocks: int = FIRST_RANGE
+    """Number of blocks in the next range."""
     max_blocks: int = MAX_RANGE
+    """The largest range size to try."""
     _last_accepted: int = 0
+    """The size of the last range that succeeded."""
     _smallest_rejected: int = MAX_RANGE + 1
+    """The smallest range size that the endpoint rejected."""
     _limit: int = 0
     """The endpoint's block range limit, as measured before a larger range was last tried."""
     _successes: int = 0
@@ -100,6 +104,7 @@ def sparse_search_range_size() -> RangeSize:
 
 T = TypeVar("T")
 Read = Callable[[BlockNumber, BlockNumber], Awaitable[T]]
+"""A function that reads a block range, given its first and last block."""
 search_progress = ContextVar[Callable[[int, int], None]](
     "search_progress", default=lambda _done, _total: None
 )

@@ -47,6 +47,7 @@ head for longer, the chain is assumed to have rolled back.
 """
 LAG_RETRIES_S = (0.1, 0.2, 0.5, 1.0, 2.0)
 RETRY_TIMEOUT_S = 60.0
+"""Maximum time for which a request is retried."""
 RECENT_BLOCKS = 64
 """The age up to which an unknown block means lag. Some providers use the same words for pruned state."""
 

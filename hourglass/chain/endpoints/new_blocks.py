@@ -40,6 +40,7 @@ class HeadNotifier:
 
     subscriptions: Sequence[Subscription] = ()
     count: int = 0
+    """Number of notifications received so far."""
     newest: BlockNumber | None = None
     """The last announced block; None without a subscription."""
     followed: FollowedState = field(default_factory=FollowedState)

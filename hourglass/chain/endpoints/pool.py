@@ -77,6 +77,7 @@ class Endpoint:
     limited_at: float = float("-inf")
     """The time of the last rate limit. Unlike `reason`, it outlasts the success of a concurrent request."""
     is_checked: bool = False
+    """True once the endpoint has returned the configured chain ID."""
 
     @property
     def name(self) -> str:

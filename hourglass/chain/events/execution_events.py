@@ -165,6 +165,7 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
 
 
 async def _find_start_block(chain: Chain, execution: ExecutionView, phases: list[PhaseView]) -> BlockNumber:
+    """Return the block in which the execution started, or a block shortly before it."""
     initial_blocks = [view.started_block for view in phases if view.started_at == execution.started_at]
     if any(initial_blocks):
         return min(filter(None, initial_blocks))

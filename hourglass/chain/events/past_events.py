@@ -92,6 +92,7 @@ class BackfillBatch(Generic[E]):
     is_old: bool = False
     """True if the batch is so old that every phase or task from that time has ended."""
     is_last: bool = False
+    """True if this is the final batch of the backfill."""
 
 
 @dataclass(slots=True)
@@ -103,6 +104,7 @@ class BackfillHorizon:
 
     newest: Block
     next_to_check: BlockNumber
+    """The next sample block. Its timestamp is read once the backfill has reached it."""
 
     def is_reached(self, block: Block) -> bool:
         """Return True if the block is older than the longest phase timeout.

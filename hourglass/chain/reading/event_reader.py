@@ -22,6 +22,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Tx
 
 T = TypeVar("T")
 LogDecoder = Callable[[list[Any]], tuple[T, ...]]
+"""A function that decodes the raw logs of one contract."""
 
 
 class FollowedEvents(NamedTuple):
@@ -43,6 +44,7 @@ class EventReader:
         default_factory=partial(CoalescedReads, requires_fresh=True), init=False
     )
     late: BlockDelayTracker = field(default_factory=BlockDelayTracker, init=False)
+    """Tracks how late the endpoint reports new blocks."""
     _blocks: CoalescedReads[BlockNumber, Block | None] = field(
         default_factory=partial(CoalescedReads, requires_fresh=True), init=False
     )

@@ -22,6 +22,7 @@ with probability 2⁻¹²⁸.
 """
 
 CallVerifier = Callable[[bytes], Awaitable[bytes]]
+"""A function that calls the verifier with the given calldata and returns the return data."""
 
 
 HolderOf = Callable[[OperatorSetId, Address], Awaitable[Address]]
@@ -34,6 +35,7 @@ class Verifier:
     call: CallVerifier
     abi: Contract
     name: str
+    """The verifier's name in error messages."""
 
     async def read(self, function: str, *arguments: Any) -> Any:
         """Call a view function and return its first return value. Raises ChainError."""

@@ -38,6 +38,7 @@ class TaskVerified:
     """The event emitted when the mailbox accepts a task's result."""
 
     aggregator: Address
+    """The account that submitted the result."""
     task_hash: TaskHash
     operator_set: OperatorSetId
     certificate: bytes

@@ -334,6 +334,7 @@ class StreamMemory:
 
     ticks: int
     values: int
+    """Number of ticks that were certified."""
     agent_mib: float
     aggregator_mib: float
 

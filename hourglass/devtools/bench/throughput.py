@@ -117,6 +117,7 @@ class Network:
     phases: int = 0
     seconds: float = 0.0
     cpu: Counter[str] = field(default_factory=Counter)
+    """CPU time in milliseconds, by process role."""
     activity_samples: Counter[tuple[str, str]] = field(default_factory=Counter)
     """Stack sample counts, by node role and activity category."""
     delays_s: list[int] = field(default_factory=list)

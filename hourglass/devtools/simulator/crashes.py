@@ -153,6 +153,7 @@ class Disk:
     restore_count: int = 0
     """Number of times the disk has lost data by being restored or wiped."""
     backups: list[tuple[float, MemoryJournal]] = field(default_factory=list)
+    """Journal backups, each with the time it was taken."""
 
     def back_up(self, now: float) -> None:
         """Make a backup."""
@@ -182,6 +183,7 @@ class CrashableJournal:
     disk: Disk
     process: NodeRun
     on_signed: Callable[[Observation | Attestation], None] = lambda _: None
+    """A callback that is invoked when a signature is written to the journal."""
 
     def __getattr__(self, name: str) -> Any:
         """Forward a member that has no crash point to the journal on disk."""

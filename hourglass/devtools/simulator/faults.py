@@ -41,6 +41,7 @@ STALE_JOURNAL_AGE_S = 75.0
 MAX_BLOCKS_BEFORE_REORG = 3
 """Maximum number of blocks between a phase's completion and the reorg that removes it."""
 COMPLETION_TIMEOUT_S = 30.0
+"""How long to wait for a phase's completion."""
 RATED_CONCURRENCY = 1
 """The number of concurrent executions that a simulated network must be able to handle. To overload the network, a burst
 adds twice this number.

@@ -110,6 +110,7 @@ class InvariantChecker:
 
     ledger: Ledger
     honest: Mapping[Address, Disk]
+    """The disks of honest operators."""
     byzantine_operators: frozenset[Address]
     byzantine_aggregators: frozenset[Address]
     violations: list[str] = field(default_factory=list)
@@ -124,6 +125,7 @@ class InvariantChecker:
     signed_speculatively: set[ObservationSlot] = field(default_factory=set)
     """Phase attempts that honest operators signed before the chain had started them."""
     _checked_blocks: dict[int, bytes] = field(default_factory=dict)
+    """The hashes of checked blocks, by number."""
 
     def __post_init__(self) -> None:
         self.schedules = ScheduleChecker(self.ledger, self.report_violation, self.counts.scheduled)

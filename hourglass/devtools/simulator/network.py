@@ -177,6 +177,7 @@ class SimulatedNetwork:
     final_block: int = 0
     """The number of the latest block that is safe from simulated reorgs."""
     started_at: ChainTime = ChainTime(0)
+    """The time at which nodes start."""
     is_overloaded: bool = False
     """True from a burst until the faults are cleared. The adversary attacks admission control meanwhile."""
     _executions: int = 0

@@ -72,6 +72,7 @@ class SimulatedNode:
     is_byzantine: bool = False
     handler_delay_s: float = 0.0
     is_nondeterministic: bool = False
+    """True if the node's handlers return a different result on each call."""
     clock_ahead_s: float = 0.0
     """The node's clock skew in seconds. Negative values mean that the clock is behind."""
     fault_exposure: FaultExposure = field(default_factory=FaultExposure)

@@ -123,6 +123,7 @@ WEIGHTS = (1, 10, 25, 40, 100)
 FAULT_EVERY_S = 4.0
 MAX_FAULT_DURATION_S = 40.0
 REORG_DEPTHS = (1, 1, 2, 2, 8, 64)
+"""Depths of reorgs, in blocks."""
 SHALLOW_REORG_FORCE = 0.6
 """The fault intensity (`force`) below which a reorg is shallow. A shallow reorg replaces at most two blocks."""
 BRIEF_FAULT_DURATION_S = 1.0

@@ -44,6 +44,7 @@ from hourglass.testing.virtual_time import DeadlockError, VirtualTimeLoop, run_s
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 MIN_FAULT_PERIOD_S = 36.0
+"""Minimum duration of the period of heavy faults."""
 HANDOVER_FAULT_PERIOD_S = 360.0
 """The least fault period with own tables. A table takes 128 s to be finalized, and must be handed over under faults."""
 HANDOVER_TIMEOUT_S = 900.0
@@ -72,6 +73,7 @@ REFUND_TIMEOUT_S = 600.0
 ENDPOINT_LATENCIES_S = (0.002, 0.02, 0.08, 0.2)
 """The possible durations of an honest node's RPC requests, from a local chain node to a distant provider."""
 BUS_LATENCIES_S = (0.001, 0.02, 0.06)
+"""The possible delays of the messages to an honest node."""
 NO_ALARM_PROBABILITY = 0.1
 MONITORS = 2
 """The number of monitors in a simulation. Each alarm gives the adversary only one tick in which to suppress it."""

@@ -52,6 +52,7 @@ from hourglass.workflow.starting_event import (
 
 EVENT_EMITTER = Address(b"\xe8" * ADDRESS_BYTES)
 WORKLOAD_PROBABILITY = 0.2
+"""The probability that a simulation includes a given extra workload."""
 LATEST_START_S = 110.0
 """The latest time at which an extra workload can start. It lies after the heavy faults, so some workloads run in the
 calm period and must complete.

@@ -41,7 +41,9 @@ class Alert:
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
     since: float
+    """The time at which the alert's condition became true."""
     last_true_at: float
+    """The last time at which the alert's condition was true."""
     fired_at: float | None = None
     resolved_at: float | None = None
 
@@ -68,6 +70,7 @@ class AlertGroup:
 
     rule: Rule
     node: Mapping[str, str]
+    """The labels that identify the node."""
     alerts: dict[Labels, Alert] = field(default_factory=dict)
     _sent: frozenset[Labels] = frozenset()
     """Alerts that were sent as firing, whether or not the webhook confirmed receipt."""

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 Labels = frozenset[tuple[str, str]]
 Vector = Mapping[Labels, float]
+"""One value per combination of labels."""
 
 RETENTION_S = 3_600
 """How long counter increases are retained. It equals the longest window of any rule."""
@@ -31,6 +32,7 @@ class MetricHistory:
     """A node's current metric values and the recent increases of its counters."""
 
     now: float = 0.0
+    """The Unix timestamp of the last update."""
     _values: dict[str, dict[Labels, float]] = field(default_factory=dict)
     _increases: dict[tuple[str, Labels], deque[tuple[float, float]]] = field(
         default_factory=lambda: defaultdict(deque)

@@ -61,6 +61,7 @@ class Link:
     can_receive: bool = True
     """True if the hub's messages, including publish acknowledgements, reach the node."""
     delay_s: tuple[float, float] = (0.0, 0.0)
+    """Shortest and longest delay of a delivery."""
 
 
 @dataclass(slots=True)
@@ -69,8 +70,10 @@ class _StoredMessage:
     data: bytes
     traceparent: str | None
     at: float
+    """The event loop time at which the message was stored."""
     ttl_s: int | None = None
     delivered_to: set[str] = field(default_factory=set)
+    """The names of the durable consumers to which this message has been delivered."""
 
     def is_available(self, subjects: tuple[str, ...]) -> bool:
         """Return True if the message is on one of these subjects, and its TTL has not passed."""
@@ -84,6 +87,7 @@ class _DurableConsumer:
     since: float
     """The event loop time at which the consumer was created."""
     last: float | None = None
+    """The time at which the consumer last received a message."""
     notes: MetadataProvider = dict
     listeners: set[object] = field(default_factory=set)
     """The connections that are waiting for messages. Each is represented by a unique object."""
@@ -204,6 +208,7 @@ class MemoryDelivery:
     traceparent: str | None
     backlog_age_s: float
     ack: Callable[[], Coroutine[Any, Any, None]]
+    """Acknowledge the message. The hub redelivers it if the link loses the acknowledgement."""
 
 
 @dataclass(slots=True)

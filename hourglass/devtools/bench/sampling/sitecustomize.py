@@ -13,6 +13,7 @@ from pathlib import Path
 from types import FrameType
 
 OUTPUT_DIR_VARIABLE = "BENCH_STACKS"
+"""Name of the environment variable that sets the output directory."""
 SAMPLE_INTERVAL_S = 0.01
 """Sampling interval, in CPU time summed over all threads."""
 IDLE_FUNCTIONS = frozenset({"_worker", "select", "wait", "run", "_run_once", "_do_waitpid", "monitor"})

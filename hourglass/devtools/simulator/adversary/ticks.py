@@ -102,6 +102,7 @@ class TickAdversary:
         return []
 
     def _falsify(self, true: Observation, operator: Address) -> Observation:
+        """Return a Byzantine operator's observation, given the true one."""
         strategy = self._strategy(true.slot)
         value = true.observation.value
         phase = self._find_phase(true)

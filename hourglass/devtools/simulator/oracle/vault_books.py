@@ -87,6 +87,7 @@ class VaultBooks:
 
     locks: dict[ExecutionId, Entry] = field(default_factory=dict)
     results: dict[StreamId, Entry] = field(default_factory=dict)
+    """The results of streams."""
     tick_fees: dict[StreamId, int] = field(default_factory=lambda: defaultdict(int))
     spent: Counter[tuple[Address, int]] = field(default_factory=Counter)
     """Each balance's spending by day. An execution's fees belong to the day of its start."""

@@ -43,6 +43,7 @@ class StoredStream:
 
     progress: SettledPart = NO_PROGRESS
     periods: Mapping[int, Period] = field(default_factory=dict)
+    """The settled periods, by their last tick."""
     reported: frozenset[tuple[int, Address]] = frozenset()
     """Pairs of a period's last tick and an aggregator that has corrected it. Tick 0 stands for the stream's end."""
     claimed: Mapping[int, int] = field(default_factory=dict)

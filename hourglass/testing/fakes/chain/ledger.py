@@ -67,6 +67,7 @@ TWO_THIRDS = BasisPoints(6_667)
 ECDSA_VERIFIER = Address(b"\xec" * 20)
 """The fake ECDSA verifier, which is always EigenLayer's."""
 ECDSA_DOMAIN_SEPARATOR = ecdsa_domain_separator(ECDSA_VERIFIER)
+"""The EIP-712 domain separator of the fake ECDSA verifier, whose address is otherwise unused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +120,7 @@ class Ledger:
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
     """Read-only mock contracts, by address."""
     remote_consumers: RemoteConsumers = field(default_factory=dict)
+    """The consumer contracts registered on destination chains."""
     emitters: dict[Address, bytes] = field(default_factory=dict)
     """Maps the address of each mock event emitter to the topics that it logs. A call to an emitter logs one event for
     each 32-byte word of calldata.
@@ -431,6 +433,7 @@ class Ledger:
     def _execute_transaction(
         self, transaction: PooledTransaction, header: Block, state: ContractState
     ) -> tuple[CallExecutor, bool]:
+        """Execute a transaction, and return its changes and whether it succeeded."""
         context = state, header, transaction.sender, self._refunded_price(transaction.plan)
         executor = replace(self._executor(*context), gas=transaction.plan.gas_limit)
         try:

@@ -131,7 +131,9 @@ class ContractState:
     set in the latest table also applies to the older tables.
     """
     tasks: Mapping[TaskHash, StoredTask] = field(default_factory=dict)
+    """The mailbox's tasks, in the order of their creation."""
     consumers: Mapping[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
+    """The consumer of each phase's results."""
     consumer_set_at: Mapping[tuple[WorkflowId, PhaseIndex], ChainTime] = field(default_factory=dict)
     """The time at which each phase's current consumer address was registered."""
     delivered: frozenset[tuple[WorkflowId, PhaseIndex, int]] = frozenset()
@@ -151,6 +153,7 @@ class ContractState:
     renewal_accounts: Mapping[Address, StoredRenewalAccount] = field(default_factory=dict)
     forwarders: Mapping[Address, StoredForwarder] = field(default_factory=dict)
     models: Mapping[Address, "ContractModel"] = field(default_factory=dict)
+    """Further contracts that a simulation has deployed."""
 
     def starts_for(self, creator: Address, account: Address) -> bool:
         """Return True if the account is the creator, or a starter that the creator trusts."""

@@ -30,6 +30,7 @@ class TaskTerms(NamedTuple):
     operator_set: OperatorSetId
     payload: bytes
     sla_s: int
+    """Seconds from the task's creation until its deadline."""
     threshold: BasisPoints | None
     """The share of stake that must sign. None accepts any valid certificate."""
 

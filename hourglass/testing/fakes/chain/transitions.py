@@ -60,9 +60,12 @@ class CallState:
     gas: int = GAS_CAP
     """The transaction's gas limit, which only the fake `Deliveries` and `StreamForwarder` contracts check."""
     code: Mapping[Address, MemoryConsumer] = field(default_factory=dict)
+    """The consumer contracts by address."""
     gas_price_wei: int = 0
+    """The gas price at which the transaction is reimbursed."""
     events: list[WorkflowEvent | ConsumerSet | Delivered | ChainLog] = field(default_factory=list)
     reverted: list[RevertedCall] = field(default_factory=list)
+    """The reverted calls of a batch."""
     contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
     """The mock contracts, by address. The fakes call them only to verify ERC-1271 approvals, and to move tokens."""
     base_fee_wei: int = 0
@@ -73,6 +76,7 @@ class CallState:
     min_gas: int = 0
     """The least gas limit with which a forwarder makes its calls."""
     block_hash: Callable[[int], bytes | None] = lambda _: None
+    """Returns the hash of an earlier block."""
 
     @property
     def now(self) -> ChainTime:
