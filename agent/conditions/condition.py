@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import assert_never
 
 from agent.conditions.event_search import (
     AlwaysDelivered,
@@ -39,11 +40,22 @@ from hourglass.workflow.conditions.stored_waits import decode_whole_condition, i
 from hourglass.workflow.conditions.trigger_conditions import (
     UINT256_MAX,
     AllOf,
+    Always,
     AnyOf,
     BlockThreshold,
     CallReturnsTrue,
+    ChainEvent,
     Condition,
+    DataHash,
+    DynamicCondition,
+    HasResult,
+    MultiSig,
     Not,
+    OracleValue,
+    PriceThreshold,
+    ResultCompare,
+    ResultDelivered,
+    TimeThreshold,
     alarm_phases_in,
     describe_condition,
     is_dynamic,
@@ -114,8 +126,7 @@ class ViewCalls:
 
         async def resolve(node: Condition, negated: bool) -> Condition:
             # `earliest_satisfied_block` dates a result comparison to the attempt's start even if it is false, which
-            # would hide the
-            # call's block in any_of(comparison, call).
+            # would hide the call's block in any_of(comparison, call).
             if evaluate_from_results(node, self.results) is negated:
                 return NEVER
             match node:
@@ -127,8 +138,23 @@ class ViewCalls:
                 case CallReturnsTrue():
                     is_met = self.returned[node] != negated
                     return BlockThreshold(await self.unchanged_since(node, earliest)) if is_met else NEVER
-                case _:
+                case (
+                    Always()
+                    | PriceThreshold()
+                    | OracleValue()
+                    | DataHash()
+                    | MultiSig()
+                    | TimeThreshold()
+                    | BlockThreshold()
+                    | ResultCompare()
+                    | HasResult()
+                    | ChainEvent()
+                    | ResultDelivered()
+                    | DynamicCondition()
+                ):
                     return Not(node) if negated else node
+                case _:
+                    assert_never(node)
 
         return await resolve(self.condition, False)
 

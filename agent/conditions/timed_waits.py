@@ -8,6 +8,7 @@ therefore makes its view calls at its own first block, and a waiting function re
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import assert_never
 
 from agent.conditions.condition import (
     ConditionMet,
@@ -34,6 +35,7 @@ from hourglass.workflow.conditions.lapsing import (
     list_awaited_thresholds,
     list_least_waits,
 )
+from hourglass.workflow.conditions.leaf_kinds import Threshold
 from hourglass.workflow.conditions.stored_waits import (
     LAPSED_RESULTS,
     EndedWait,
@@ -43,7 +45,13 @@ from hourglass.workflow.conditions.stored_waits import (
     has_unreadable_wait,
     wait_of,
 )
-from hourglass.workflow.conditions.trigger_conditions import Condition, TimeThreshold, is_dynamic, leaves_of
+from hourglass.workflow.conditions.trigger_conditions import (
+    BlockThreshold,
+    Condition,
+    TimeThreshold,
+    is_dynamic,
+    leaves_of,
+)
 from hourglass.workflow.conditions.trigger_encoding import with_computed
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.encoding.value_codecs import BOOL
@@ -151,11 +159,8 @@ class TimedWaits:
         last_time = view.deadline + (phase.options.effective_max_attempts - view.attempt) * phase.timeout_s
         blocks_per_s = (confirmed.block - start.block) / (confirmed.time - start.time)
         last_block = start.block + (last_time - start.time) * blocks_per_s
-        too_late = {
-            part
-            for part in list_awaited_thresholds(condition)
-            if (part.timestamp > last_time if isinstance(part, TimeThreshold) else part.number > last_block)
-        }
+        thresholds = list_awaited_thresholds(condition)
+        too_late = {part for part in thresholds if _is_later(part, last_time, last_block)}
         if not too_late or not is_dynamic(wait.condition):
             return False
         later = await fetch_block(BlockNumber(stated.last.block + 1), self.chain)
@@ -309,6 +314,17 @@ class TimedWaits:
             snapshot=replace(code.snapshot, view=view),
             read_point=ReadPoint(self.chain, window.start, self.identity.confirmations, state_at=state_at),
         )
+
+
+def _is_later(threshold: Threshold, time: int, block: float) -> bool:
+    """Return True if the threshold is reached only after this chain time, or after the block estimated for it."""
+    match threshold:
+        case TimeThreshold(timestamp):
+            return timestamp > time
+        case BlockThreshold(number):
+            return number > block
+        case _:
+            assert_never(threshold)
 
 
 def _start_of(view: PhaseView) -> ReadBlock:

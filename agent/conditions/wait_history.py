@@ -6,11 +6,13 @@ was made. A condition has held only at a moment at which it is true whatever its
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from typing import assert_never
 
 from agent.conditions.event_search import FoundEvents
 from agent.reading.read_point import ReadBlock
 from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.lapsing import Results
+from hourglass.workflow.conditions.leaf_kinds import LeafInput, input_of, is_logged
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
@@ -19,7 +21,15 @@ from hourglass.workflow.conditions.trigger_conditions import (
     CallReturnsTrue,
     ChainEvent,
     Condition,
+    DataHash,
+    DynamicCondition,
+    HasResult,
+    Leaf,
+    MultiSig,
     Not,
+    OracleValue,
+    PriceThreshold,
+    ResultCompare,
     ResultDelivered,
     TimeThreshold,
     leaves_of,
@@ -51,7 +61,7 @@ class WaitHistory:
         A dated part counts only if it is the same at all of them.
         """
 
-        def settle(leaf: Condition) -> Condition:
+        def settle(leaf: Leaf) -> Condition:
             match leaf:
                 case CallReturnsTrue():
                     holds = self.returned.get(moments[-1].block, {}).get(leaf)
@@ -60,8 +70,19 @@ class WaitHistory:
                 case TimeThreshold() | BlockThreshold() | ChainEvent() | ResultDelivered():
                     outcomes = {self._has_come(leaf, moment) for moment in moments}
                     holds = outcomes.pop() if len(outcomes) == 1 else None
-                case _:
+                case (
+                    Always()
+                    | PriceThreshold()
+                    | OracleValue()
+                    | DataHash()
+                    | MultiSig()
+                    | ResultCompare()
+                    | HasResult()
+                    | DynamicCondition()
+                ):
                     return leaf
+                case _:
+                    assert_never(leaf)
             return UNKNOWN if holds is None else Always() if holds else NEVER
 
         return evaluate_from_results(map_leaves(self.condition, settle), self.results)
@@ -112,7 +133,7 @@ class WaitHistory:
     def first_answer_block(self) -> int | None:
         """The block of the first event or delivery that can make the condition true."""
         parts = _list_parts(self.condition, self._decide, negated=False)
-        logged = (part for part in parts if isinstance(part, ChainEvent | ResultDelivered))
+        logged = (part for part in parts if is_logged(part))
         blocks = (find_block_of(part, self.logs) for part in logged)
         return min((number for number in blocks if number is not None), default=None)
 
@@ -120,7 +141,7 @@ class WaitHistory:
         return evaluate_from_results(part, self.results)
 
 
-def find_block_of(leaf: Condition, logs: FoundEvents) -> int | None:
+def find_block_of(leaf: Leaf, logs: FoundEvents) -> int | None:
     """Return an awaited block, or the block of an event or a delivery that has been found. Otherwise return None."""
     match leaf:
         case BlockThreshold(number):
@@ -128,16 +149,26 @@ def find_block_of(leaf: Condition, logs: FoundEvents) -> int | None:
         case ChainEvent() | ResultDelivered():
             log = logs.get(leaf if isinstance(leaf, ChainEvent) else leaf.event)
             return None if log is None else log.block
-        case _:
+        case (
+            Always()
+            | PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | TimeThreshold()
+            | ResultCompare()
+            | HasResult()
+            | CallReturnsTrue()
+            | DynamicCondition()
+        ):
             return None
+        case _:
+            assert_never(leaf)
 
 
 def has_undated_part(condition: Condition) -> bool:
     """Return True if the condition has a view call or a delivery to another chain, which no log dates."""
-    return any(
-        isinstance(leaf, CallReturnsTrue) or (isinstance(leaf, ResultDelivered) and leaf.chain_id is not None)
-        for leaf in leaves_of(condition)
-    )
+    return any(input_of(leaf) in (LeafInput.VIEW_CALL, LeafInput.REMOTE_LOG) for leaf in leaves_of(condition))
 
 
 def has_negated_event(condition: Condition, results: Results) -> bool:
@@ -148,7 +179,7 @@ def has_negated_event(condition: Condition, results: Results) -> bool:
 
 def _list_parts(
     condition: Condition, decide: Callable[[Condition], bool | None], negated: bool
-) -> Iterator[Condition]:
+) -> Iterator[Leaf]:
     """Yield the leaves whose coming can make the condition true, or with `negated` false, given what is decided."""
     if decide(condition) is negated:
         return

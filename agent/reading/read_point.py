@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import assert_never
 
 from agent.journal.block_log import BlockLog
 from agent.rules.checks import ChainSnapshot
@@ -25,10 +26,20 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
+    Always,
     AnyOf,
     BlockThreshold,
+    CallReturnsTrue,
     ChainEvent,
     Condition,
+    DataHash,
+    DynamicCondition,
+    HasResult,
+    MultiSig,
+    Not,
+    OracleValue,
+    PriceThreshold,
+    ResultCompare,
     ResultDelivered,
     TimeThreshold,
 )
@@ -162,8 +173,22 @@ async def earliest_satisfied_block(
             case ChainEvent() | ResultDelivered(chain_id=None):
                 log = logs.get(subcondition if isinstance(subcondition, ChainEvent) else subcondition.event)
                 return None if log is None else log.block
+            case (
+                Always()
+                | PriceThreshold()
+                | OracleValue()
+                | DataHash()
+                | MultiSig()
+                | ResultCompare()
+                | HasResult()
+                | ResultDelivered()
+                | CallReturnsTrue()
+                | DynamicCondition()
+                | Not()
+            ):
+                return started.block  # No log or header of this chain dates these.
             case _:
-                return started.block
+                assert_never(subcondition)
 
     block = await since(condition)
     return started if block is None or block <= started.block else await fetch_block(block, chain)
@@ -191,8 +216,10 @@ async def earliest_satisfied_time(
                 block = max(block, BlockNumber(number - confirmations))
             case ResultDelivered() if part.event in logs:
                 block = max(block, logs[part.event].block)
-            case _:
+            case TimeThreshold() | BlockThreshold() | ResultDelivered():
                 return None
+            case _:
+                assert_never(part)
     return time if block == view.started_block else max(time, (await fetch_block(block, chain)).time)
 
 

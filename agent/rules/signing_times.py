@@ -6,6 +6,7 @@ the agent never signs before its head block has reached it. See "Signing after a
 """
 
 from contextlib import suppress
+from typing import assert_never
 
 from agent.rules.checks import ChainSnapshot, Rejection, reject_unless
 from hourglass.certificate.slots import Slot
@@ -21,9 +22,13 @@ from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     AnyOf,
     BlockThreshold,
+    CallReturnsTrue,
+    ChainEvent,
     Condition,
     DataHash,
+    DynamicCondition,
     HasResult,
+    Leaf,
     MultiSig,
     Not,
     OracleValue,
@@ -46,8 +51,7 @@ from hourglass.workflow.streams.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import PhaseRequest
 
 DatedPart = TimeThreshold | BlockThreshold | ResultDelivered
-START_DATED = (Always, PriceThreshold, OracleValue, DataHash, MultiSig, ResultCompare, HasResult)
-"""Conditions that count as true from the attempt's start, whenever an operator finds them true."""
+"""A part of a condition that proves a time before which the condition was false."""
 
 
 def earliest_slot_time(slot: Slot, snapshot: ChainSnapshot) -> ChainTime:
@@ -104,8 +108,22 @@ def _results_may_decide(condition: Condition, outcome: bool) -> bool:
             return outcome
         case ResultDelivered():
             return not outcome
+        case ResultCompare() | HasResult():
+            return True
+        case (
+            PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | TimeThreshold()
+            | BlockThreshold()
+            | ChainEvent()
+            | CallReturnsTrue()
+            | DynamicCondition()
+        ):
+            return False
         case _:
-            return isinstance(condition, ResultCompare | HasResult)
+            assert_never(condition)
 
 
 def earliest_condition_time(condition: Condition) -> ChainTime:
@@ -117,8 +135,24 @@ def earliest_condition_time(condition: Condition) -> ChainTime:
             return min(map(earliest_condition_time, parts))
         case TimeThreshold(when):
             return ChainTime(when)
-        case _:
+        case (
+            Always()
+            | PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | BlockThreshold()
+            | ResultCompare()
+            | HasResult()
+            | ChainEvent()
+            | ResultDelivered()
+            | CallReturnsTrue()
+            | DynamicCondition()
+            | Not()
+        ):
             return ChainTime(0)
+        case _:
+            assert_never(condition)
 
 
 def dated_parts(phase: PhaseDefinition) -> list[DatedPart]:
@@ -135,9 +169,35 @@ def dated_parts(phase: PhaseDefinition) -> list[DatedPart]:
                 required.extend(parts)
             case TimeThreshold() | BlockThreshold() | ResultDelivered(chain_id=None):
                 dated.append(part)
-            case _ if not all(isinstance(leaf, START_DATED) for leaf in leaves_of(part)):
+            case _ if not all(map(_counts_from_start, leaves_of(part))):
                 return []
     return dated
+
+
+def _counts_from_start(leaf: Leaf) -> bool:
+    """Return True if the leaf counts as true from the attempt's start, whenever an operator finds it true."""
+    match leaf:
+        case (
+            Always()
+            | PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | ResultCompare()
+            | HasResult()
+        ):
+            return True
+        case (
+            TimeThreshold()
+            | BlockThreshold()
+            | ChainEvent()
+            | ResultDelivered()
+            | CallReturnsTrue()
+            | DynamicCondition()
+        ):
+            return False
+        case _:
+            assert_never(leaf)
 
 
 def is_dated_by_chain(phase: PhaseDefinition) -> bool:

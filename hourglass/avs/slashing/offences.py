@@ -10,7 +10,13 @@ from enum import Enum, StrEnum, auto
 from typing import assert_never
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.conditions.trigger_conditions import AllOf, AnyOf, Condition, alarm_phase_of
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    AnyOf,
+    Condition,
+    alarm_phase_of,
+    assert_uncombined,
+)
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
@@ -218,6 +224,7 @@ def _implies_alarm(condition: Condition, stream: PhaseIndex) -> bool:
         case AnyOf(conditions):
             return all(_implies_alarm(child, stream) for child in conditions)
         case _:
+            assert_uncombined(condition)
             return alarm_phase_of(condition) == stream
 
 

@@ -3,11 +3,13 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
+from typing import assert_never
 
 from agent.performers.port import Performer, PerformerCall
 from agent.releases.port import Releases
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.life.units import BLOCK_S, EPOCH
+from hourglass.workflow.conditions.leaf_kinds import is_threshold
 from hourglass.workflow.conditions.trigger_conditions import (
     BlockThreshold,
     Condition,
@@ -28,11 +30,14 @@ class WatchedPerformer(DirectPerformer):
         """Run the phase's `when` function, and return its condition."""
         # `slots=True` recreates the class, which breaks `super()` without arguments.
         condition = await DirectPerformer.compute_condition(self, work, timeout_s)
-        for leaf in leaves_of(condition):
-            if isinstance(leaf, TimeThreshold):
-                self.report_wait(work.execution_id, leaf.timestamp - EPOCH)
-            elif isinstance(leaf, BlockThreshold):
-                self.report_wait(work.execution_id, leaf.number * BLOCK_S)
+        for threshold in filter(is_threshold, leaves_of(condition)):
+            match threshold:
+                case TimeThreshold(timestamp):
+                    self.report_wait(work.execution_id, timestamp - EPOCH)
+                case BlockThreshold(number):
+                    self.report_wait(work.execution_id, number * BLOCK_S)
+                case _:
+                    assert_never(threshold)
         return condition
 
 

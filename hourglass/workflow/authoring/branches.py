@@ -30,14 +30,12 @@ from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import refuting_results
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
 from hourglass.workflow.conditions.forms import NEVER, conjuncts, opposite
+from hourglass.workflow.conditions.leaf_kinds import list_authored_tests
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
-    ResultCompare,
-    ResultDelivered,
-    leaves_of,
 )
-from hourglass.workflow.conditions.waiting import is_awaited, is_left_to_operators
+from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_consumers, return_annotation
@@ -204,19 +202,12 @@ class BranchPhases(ConditionalPhases):
             when = self._add_test(handler, when, previous, operator_set, threshold, timeout, common)
         is_else = when is None and previous is not None
         given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]
-        leaves = () if callable(given) else tuple(leaves_of(given))
-        for leaf in leaves:
-            if isinstance(leaf, ResultCompare | ResultDelivered) and leaf.workflow not in ("", self.name):
-                raise DefinitionError(
-                    f"{where}: its condition names a phase of workflow {leaf.workflow!r}: test that result in a phase "
-                    "of this workflow."
-                )
+        if not callable(given):
+            self._require_own_phases(given, where)
         if reads_at is not None:
             timeout = timeout or EARLY_TIMEOUT
             common = {"attempts": EARLY_ATTEMPTS, **common}
-        if timeout is None and (
-            isinstance(given, NonEmptyResult) or (leaves and not any(map(is_awaited, leaves)))
-        ):
+        if timeout is None and _is_decided_by_results(given):
             timeout = ACTION_TIMEOUT
         common = _with_call_defaults(common, handler, where)
         phase = self._build_conditional(
@@ -225,18 +216,20 @@ class BranchPhases(ConditionalPhases):
         if reads_at is not None:
             phase = with_reads_at(phase, reads_at)
         own = None if is_else else stored_condition(phase)
-        settings = phase.settings
-        is_skipped_if_late = self._rules < Rules.CHECKED and is_left_to_operators(own)
-        if is_skipped_if_late and (settings.attempts > 1 or settings.on_failure != "fail"):
-            raise DefinitionError(
-                f"{where}: only operators can check its condition, so a missed deadline skips it, and `attempts` and "
-                "`on_failure` would have no effect. Give it a longer `timeout`, use `conditional`, or write "
-                "`rules: 2` in hourglass.yaml."
-            )
+        if self._rules < Rules.CHECKED and is_left_to_operators(own):
+            _require_no_failure_options(phase, where)
         phase = self._add_phase(_as_branch(with_dependencies(phase, searched), own, previous))
         if reads_at is not None:
             _check_read_dependency(phase, reads_at, self.phases)
         return phase
+
+    def _require_own_phases(self, condition: Condition, where: str) -> None:
+        for test in list_authored_tests(condition):
+            if test.workflow not in ("", self.name):
+                raise DefinitionError(
+                    f"{where}: its condition names a phase of workflow {test.workflow!r}: test that result in a phase "
+                    "of this workflow."
+                )
 
     def _is_test(self, function: When, timeout: Duration | None) -> bool:
         """Return True if the function gets a phase of its own, whose error fails the execution instead of a skip."""
@@ -263,6 +256,23 @@ class BranchPhases(ConditionalPhases):
         test = build_test(branch, function, self.phases, self._rules)
         marked = replace(test, _branch=Branch(previous=previous), _is_corrected=self._rules is Rules.UNSTATED)
         return returned_true(self._add_phase(marked))
+
+
+def _is_decided_by_results(when: Condition | When) -> bool:
+    """Return True if the branch has nothing to wait for once its dependencies have ended."""
+    if isinstance(when, NonEmptyResult):
+        return True
+    return not callable(when) and not is_left_to_operators(when)
+
+
+def _require_no_failure_options(phase: Phase[Any], where: str) -> None:
+    """Reject the options that have no effect on a branch that a missed deadline skips."""
+    if phase.settings.attempts > 1 or phase.settings.on_failure != "fail":
+        raise DefinitionError(
+            f"{where}: only operators can check its condition, so a missed deadline skips it, and `attempts` and "
+            "`on_failure` would have no effect. Give it a longer `timeout`, use `conditional`, or write "
+            "`rules: 2` in hourglass.yaml."
+        )
 
 
 def _as_branch(phase: Phase[Any], own: Condition | None, previous: Phase[Any] | None) -> Phase[Any]:

@@ -2,23 +2,18 @@
 
 from collections.abc import Iterator, Set
 from dataclasses import replace
-from typing import Any
+from typing import Any, assert_never
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.default_attempts import count_attempts
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases, with_dependencies, with_fallbacks
+from hourglass.workflow.conditions.leaf_kinds import LeafInput, input_of, is_awaited
 from hourglass.workflow.conditions.trigger_conditions import (
-    BlockThreshold,
-    CallReturnsTrue,
-    ChainEvent,
-    Condition,
-    DynamicCondition,
-    ResultDelivered,
-    TimeThreshold,
+    Leaf,
     leaves_of,
 )
-from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited, waits_for_condition
+from hourglass.workflow.conditions.waiting import awaited_conditions, waits_for_condition
 from hourglass.workflow.definition import (
     FINALITY_S,
     READS_AT_MARKER,
@@ -178,19 +173,27 @@ def _check_spare_attempt(phase: Phase[Any], read: Phase[Any], read_attempts: int
         )
 
 
-def _awaited(phase: Phase[Any]) -> list[Condition]:
+def _awaited(phase: Phase[Any]) -> list[Leaf]:
     if isinstance(phase.when, FixedCondition):
         return [leaf for leaf in leaves_of(phase.when.condition) if is_awaited(leaf)]
     return awaited_conditions(phase.trigger_condition)
 
 
-def _is_dated(condition: Condition) -> bool:
+def _is_dated(leaf: Leaf) -> bool:
     """Return True if the handler may read the block in which the condition came to hold."""
-    if isinstance(condition, ResultDelivered):
-        return condition.chain_id is None
-    return isinstance(
-        condition, TimeThreshold | BlockThreshold | ChainEvent | CallReturnsTrue | DynamicCondition
-    )
+    match leaf_input := input_of(leaf):
+        case LeafInput.BLOCK_HEADER | LeafInput.LOG | LeafInput.VIEW_CALL | LeafInput.CODE:
+            return True
+        case (
+            LeafInput.RESULTS
+            | LeafInput.WATCHED_NUMBER
+            | LeafInput.WATCHED_BYTES
+            | LeafInput.APPROVALS
+            | LeafInput.REMOTE_LOG
+        ):
+            return False
+        case _:
+            assert_never(leaf_input)
 
 
 def default_result_age_s(

@@ -22,16 +22,14 @@ from hourglass.workflow.authoring.uninsured_waits import with_uninsured_waits
 from hourglass.workflow.authoring.waits import with_stored_wait
 from hourglass.workflow.call_marks import CALLS_MARKER, OWED_MARKER
 from hourglass.workflow.conditions.forms import NEVER
+from hourglass.workflow.conditions.leaf_kinds import is_logged, is_threshold
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
     AnyOf,
-    BlockThreshold,
-    ChainEvent,
     Condition,
     Not,
     ResultDelivered,
-    TimeThreshold,
     TriggerError,
     alarm_phases_in,
 )
@@ -224,7 +222,9 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
     For example, a comparison needs a value to compare, and a wait for a delivery needs a consumer.
     """
     compiled = definition.phases[phase.index]
-    is_strict = phase._branch or any(each._branch for each in phase.settings.after if isinstance(each, Phase))
+    is_strict = phase._branch or any(
+        other._branch for other in phase.settings.after if isinstance(other, Phase)
+    )
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
     if phase._branch and phase._branch.own and needs_offchain_data(condition):
         raise DefinitionError(
@@ -248,33 +248,40 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
                 f"phase {phase.name!r}: it waits for an alarm of {definition.phases[stream].name!r}, which has no "
                 "`until=True`: pass the stream's phase object to `found`."
             )
-    # A `delivered` condition requires a consumer contract, and must be checked by operators.
     for awaited in awaited_deliveries(condition):
-        index = awaited.phase_index
-        message_prefix = f"phase {phase.name!r}: it waits for the delivery of phase number {index}'s result"
-        if index not in compiled.dependencies:
-            raise DefinitionError(f"{message_prefix}, but does not depend on that phase: add it to `after`.")
-        if not by_operators:
+        _check_awaited_delivery(phase, awaited, definition)
+
+
+def _check_awaited_delivery(
+    phase: Phase[Any], awaited: ResultDelivered, definition: WorkflowDefinition
+) -> None:
+    """Raise DefinitionError unless operators check the `delivered` condition, and its phase has such a consumer."""
+    compiled = definition.phases[phase.index]
+    index = awaited.phase_index
+    message_prefix = f"phase {phase.name!r}: it waits for the delivery of phase number {index}'s result"
+    if index not in compiled.dependencies:
+        raise DefinitionError(f"{message_prefix}, but does not depend on that phase: add it to `after`.")
+    if compiled.options.trigger_mode is not TriggerMode.OPERATORS:
+        raise DefinitionError(
+            f'{message_prefix}, which only operators can check: remove `triggered_by="source"`.'
+        )
+    for candidate_index in definition.fallback_chain(index):
+        candidate = definition.phases[candidate_index]
+        if candidate.is_stream:
             raise DefinitionError(
-                f'{message_prefix}, which only operators can check: remove `triggered_by="source"`.'
+                f"{message_prefix}, but {candidate.name!r} is a stream: its feeds get values, not its result."
             )
-        for candidate_index in definition.fallback_chain(index):
-            candidate = definition.phases[candidate_index]
-            if candidate.is_stream:
-                raise DefinitionError(
-                    f"{message_prefix}, but {candidate.name!r} is a stream: its feeds get values, not its result."
-                )
-            remote_chain_ids = {consumer.chain_id for consumer in candidate.remote_consumers}
-            if awaited.chain_id is not None and awaited.chain_id not in remote_chain_ids:
-                raise DefinitionError(
-                    f"{message_prefix} on chain {awaited.chain_id}, but {candidate.name!r} has no consumer "
-                    f"there: name one in its `deliver_to`, as Consumer(…, chain_id={awaited.chain_id})."
-                )
-            if awaited.chain_id is None and candidate_index not in definition.consumers:
-                hint = ": give it a `deliver_to`"
-                if remote_chain_ids:
-                    hint = " on the workflow's own chain: name the other chain, as delivered(…, chain=…)"
-                raise DefinitionError(f"{message_prefix}, but {candidate.name!r} has no consumer{hint}.")
+        remote_chain_ids = {consumer.chain_id for consumer in candidate.remote_consumers}
+        if awaited.chain_id is not None and awaited.chain_id not in remote_chain_ids:
+            raise DefinitionError(
+                f"{message_prefix} on chain {awaited.chain_id}, but {candidate.name!r} has no consumer "
+                f"there: name one in its `deliver_to`, as Consumer(…, chain_id={awaited.chain_id})."
+            )
+        if awaited.chain_id is None and candidate_index not in definition.consumers:
+            hint = ": give it a `deliver_to`"
+            if remote_chain_ids:
+                hint = " on the workflow's own chain: name the other chain, as delivered(…, chain=…)"
+            raise DefinitionError(f"{message_prefix}, but {candidate.name!r} has no consumer{hint}.")
 
 
 def _holds_before_its_wait(condition: Condition, is_negated: bool = False) -> bool:
@@ -282,14 +289,12 @@ def _holds_before_its_wait(condition: Condition, is_negated: bool = False) -> bo
     match condition:
         case Not(part):
             return _holds_before_its_wait(part, not is_negated)
-        case AllOf(parts) if not is_negated and any(
-            isinstance(each, TimeThreshold | BlockThreshold) for each in parts
-        ):
+        case AllOf(parts) if not is_negated and any(map(is_threshold, parts)):
             return False
         case AllOf(parts) | AnyOf(parts):
             return any(_holds_before_its_wait(part, is_negated) for part in parts)
         case _:
-            return is_negated and isinstance(condition, ChainEvent | ResultDelivered)
+            return is_negated and is_logged(condition)
 
 
 def _check_tick_value_size(phase: Phase[Any], compiled: PhaseDefinition) -> None:

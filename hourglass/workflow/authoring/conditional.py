@@ -23,13 +23,13 @@ from hourglass.workflow.authoring.authored_phase import (
 from hourglass.workflow.authoring.phase_graph import PhaseGraph
 from hourglass.workflow.authoring.phase_lists import list_names, with_dependencies
 from hourglass.workflow.authoring.triggers import to_condition
+from hourglass.workflow.conditions.leaf_kinds import list_authored_tests
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     ChainEvent,
     Condition,
     DynamicCondition,
     ResultCompare,
-    ResultDelivered,
     TriggerError,
     leaves_of,
 )
@@ -148,26 +148,13 @@ class ConditionalPhases(PhaseGraph):
             PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common
         )
         where = f"phase {base_phase.name!r}"
-        mode = MODES.get(options.triggered_by)
-        if mode is None:
-            raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
-        if options.watch is not None:
-            if not inspect.iscoroutinefunction(options.watch):
-                raise DefinitionError(f"{where}: write its watch as `async def`.")
-            check_handler_signature(options.watch, where)
+        mode = _check_wait_options(options, where)
         condition, in_code = _split_condition(when)
         if in_code is not None:
             _check_when_option(in_code, mode, where)
         written = in_code.condition if isinstance(in_code, FixedCondition) else condition
-        leaves = tuple(leaves_of(written))
-        named = [
-            self.phases[leaf.phase_index]
-            for leaf in leaves
-            if isinstance(leaf, ResultCompare | ResultDelivered)
-            and leaf.workflow == self.name
-            and leaf.phase_index < len(self.phases)
-        ]
-        if options.watch is None and not base_phase.settings.after and any(map(needs_offchain_data, leaves)):
+        named = self._list_named_phases(written)
+        if options.watch is None and not base_phase.settings.after and needs_offchain_data(written):
             named = []  # a derived dependency must not become the watched value
         is_too_long = is_branch and self._rules is not Rules.AS_PUBLISHED and _is_too_long(condition)
         is_checked = self._rules >= Rules.CHECKED
@@ -180,13 +167,36 @@ class ConditionalPhases(PhaseGraph):
             when=in_code,
             _stated=Stated(written, written, is_three_valued=is_checked, insisted=insisted),
             _is_corrected=is_too_long and self._rules is Rules.UNSTATED,
-            _filter_doubts=tuple(
-                leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt
-            ),
+            _filter_doubts=_list_filter_doubts(written),
             trigger_mode=mode,
             skip_if_unmet=options.skip_if_unmet or bool(sources),
             look_every_s=parse_check_interval(options.look_every, mode, base_phase.settings.timeout_s, where),
         )
+
+    def _list_named_phases(self, condition: Condition) -> list[Phase[Any]]:
+        """Return the phases of this workflow whose objects the author passed to the condition."""
+        return [
+            self.phases[test.phase_index]
+            for test in list_authored_tests(condition)
+            if test.workflow == self.name and test.phase_index < len(self.phases)
+        ]
+
+
+def _check_wait_options(options: WaitOptions, where: str) -> TriggerMode:
+    """Check `triggered_by` and `watch`, and return the trigger mode. Raises DefinitionError."""
+    mode = MODES.get(options.triggered_by)
+    if mode is None:
+        raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
+    if options.watch is not None:
+        if not inspect.iscoroutinefunction(options.watch):
+            raise DefinitionError(f"{where}: write its watch as `async def`.")
+        check_handler_signature(options.watch, where)
+    return mode
+
+
+def _list_filter_doubts(condition: Condition) -> tuple[str, ...]:
+    """Return the reasons why the condition's event filters can never match."""
+    return tuple(leaf.doubt for leaf in leaves_of(condition) if isinstance(leaf, ChainEvent) and leaf.doubt)
 
 
 def _is_too_long(condition: Condition) -> bool:

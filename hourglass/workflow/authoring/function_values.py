@@ -12,13 +12,13 @@ from hourglass.workflow.authoring.comparisons import find_misread_comparisons
 from hourglass.workflow.authoring.phase_lists import Phases
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
 from hourglass.workflow.conditions.forms import NEVER
+from hourglass.workflow.conditions.leaf_kinds import list_authored_tests
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
     ResultCompare,
     ResultDelivered,
     TriggerError,
-    leaves_of,
 )
 from hourglass.workflow.encoding.value_codecs import type_name
 from hourglass.workflow.handler.context import Context
@@ -60,9 +60,8 @@ def interpret_value(
             f"the condition's function returned {type_name(given)}, not a bool or a condition: return a comparison."
         )
     condition = to_condition(given)
-    for leaf in leaves_of(condition):
-        if isinstance(leaf, ResultCompare | ResultDelivered):
-            _check_test(leaf, phases, context)
+    for test in list_authored_tests(condition):
+        _check_test(test, phases, context)
     for text in find_misread_comparisons(phase, condition, phases) if rules >= Rules.CHECKED else ():
         raise TriggerError(text)
     return condition

@@ -18,10 +18,9 @@ from typing import Any
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.named_phases import UNDEFINED, Use, code_names, list_uses, list_variables
+from hourglass.workflow.conditions.leaf_kinds import list_authored_tests
 from hourglass.workflow.conditions.trigger_conditions import (
     Condition,
-    ResultCompare,
-    ResultDelivered,
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_rules import chain_events
@@ -94,13 +93,11 @@ class Reach:
 
     def list_compared(self, phases: Sequence[Phase[Any]]) -> list[Phase[Any]]:
         """Return those of a workflow's phases that the conditions which the code names refer to."""
-        leaves = (
-            leaf for use in self.uses if isinstance(use.value, Condition) for leaf in leaves_of(use.value)
-        )
+        conditions = (use.value for use in self.uses if isinstance(use.value, Condition))
         named = {
-            (leaf.workflow, leaf.phase_index)
-            for leaf in leaves
-            if isinstance(leaf, ResultCompare | ResultDelivered)
+            (test.workflow, test.phase_index)
+            for condition in conditions
+            for test in list_authored_tests(condition)
         }
         return [phase for phase in phases if named & {(phase.workflow, phase.index), ("", phase.index)}]
 

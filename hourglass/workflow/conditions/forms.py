@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from hourglass.workflow.conditions.leaf_kinds import is_result_test
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHILDREN,
     MAX_VALUE,
@@ -11,11 +12,10 @@ from hourglass.workflow.conditions.trigger_conditions import (
     AnyOf,
     Comparison,
     Condition,
-    HasResult,
     Not,
     ResultCompare,
-    ResultDelivered,
     alarm_phase_of,
+    assert_uncombined,
 )
 from hourglass.workflow.identifiers import PhaseIndex
 
@@ -54,6 +54,7 @@ def opposite(condition: Condition) -> Condition:
         case AnyOf(parts):
             return AllOf(tuple(map(opposite, parts)))
         case _:
+            assert_uncombined(condition)
             return Not(condition)
 
 
@@ -67,6 +68,7 @@ def without_negated_comparisons(condition: Condition) -> Condition:
         case Not(ResultCompare() as test) if alarm_phase_of(condition) is None:
             return replace(test, comparison=OPPOSITES[test.comparison])
         case _:
+            assert_uncombined(condition)
             return condition
 
 
@@ -90,16 +92,18 @@ def _join(kind: type[AllOf | AnyOf], parts: tuple[Condition, ...]) -> Condition:
 def tested_phases(terms: Iterable[Condition | None]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
     """Return the phases whose results the terms test as written, and those whose test they negate."""
 
-    def tests(condition: Condition | None, is_negated: bool) -> Iterator[tuple[PhaseIndex, bool]]:
+    def tests(condition: Condition, is_negated: bool) -> Iterator[tuple[PhaseIndex, bool]]:
         match condition:
             case AllOf(parts) | AnyOf(parts):
                 for part in parts:
                     yield from tests(part, is_negated)
             case Not(part):
                 yield from tests(part, not is_negated)
-            case ResultCompare(index) | ResultDelivered(index) | HasResult(index):
-                yield index, is_negated
+            case _:
+                assert_uncombined(condition)
+                if is_result_test(condition):
+                    yield condition.phase_index, is_negated
 
-    signed = {test for term in terms for test in tests(term, False)}
+    signed = {test for term in terms if term is not None for test in tests(term, False)}
     plain = {index for index, is_negated in signed if not is_negated}
     return plain, {index for index, is_negated in signed if is_negated}

@@ -12,16 +12,29 @@ The compiler applies this rule to choose a cheaper form. Operators apply it to t
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
+from typing import assert_never
 
 from hourglass.workflow.conditions.forms import opposite
+from hourglass.workflow.conditions.leaf_kinds import Threshold, is_threshold
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
+    Always,
     AnyOf,
     BlockThreshold,
+    CallReturnsTrue,
+    ChainEvent,
     Condition,
+    DataHash,
+    DynamicCondition,
+    HasResult,
+    MultiSig,
     Not,
+    OracleValue,
+    PriceThreshold,
+    ResultCompare,
     ResultDelivered,
     TimeThreshold,
+    assert_uncombined,
 )
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.conditions.waiting import is_left_to_operators
@@ -57,8 +70,25 @@ def least_wait_s(part: Condition, lifetimes: Lifetimes) -> float:
         case ResultDelivered(index) if index in lifetimes:
             # A call is older than a wait for it, so it has expired after this time.
             return inf if lifetimes[index] == OWED else lifetimes[index]
-        case _:
+        case (
+            Always()
+            | PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | ResultCompare()
+            | HasResult()
+            | ChainEvent()
+            | ResultDelivered()
+            | CallReturnsTrue()
+            | DynamicCondition()
+            | AllOf()
+            | AnyOf()
+            | Not()
+        ):
             return 0
+        case _:
+            assert_never(part)
 
 
 def list_least_waits(condition: Condition, lifetimes: Lifetimes) -> list[float]:
@@ -71,9 +101,9 @@ def can_lapse(condition: Condition, lifetimes: Lifetimes) -> bool:
     return any(least_s < inf for least_s in list_least_waits(condition, lifetimes))
 
 
-def list_awaited_thresholds(condition: Condition) -> list[TimeThreshold | BlockThreshold]:
+def list_awaited_thresholds(condition: Condition) -> list[Threshold]:
     """Return the times and blocks that can keep a window open, unlike one under `not_`."""
-    return [part for part in _literals(condition) if isinstance(part, TimeThreshold | BlockThreshold)]
+    return [part for part in _literals(condition) if is_threshold(part)]
 
 
 def has_negated_wait(condition: Condition) -> bool:
@@ -103,6 +133,7 @@ class WindowTerms:
             case AllOf(parts) | AnyOf(parts):
                 until = max(map(self._open_until, parts))
             case _:
+                assert_uncombined(condition)
                 least_s = least_wait_s(condition, self.lifetimes)
                 came_at = self.came_at.get(condition, inf)
                 until = min(came_at, self.started_at + least_s)
@@ -124,6 +155,7 @@ class WindowTerms:
             case AnyOf(parts):
                 return max(map(self._ruled_out_at, parts))
             case _:
+                assert_uncombined(condition)
                 return inf
 
 
@@ -136,4 +168,5 @@ def _literals(condition: Condition) -> Iterator[Condition]:
             for child in parts:
                 yield from _literals(child)
         case _:
+            assert_uncombined(condition)
             yield condition

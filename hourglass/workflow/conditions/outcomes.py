@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, assert_never
 
 from hourglass.workflow.conditions.formulas import (
     FALSE,
@@ -19,12 +19,22 @@ from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
     AnyOf,
+    BlockThreshold,
+    CallReturnsTrue,
+    ChainEvent,
     Comparison,
     Condition,
+    DataHash,
+    DynamicCondition,
     HasResult,
+    MultiSig,
     Not,
+    OracleValue,
+    PriceThreshold,
     ResultCompare,
     ResultDelivered,
+    TimeThreshold,
+    assert_uncombined,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import FailurePolicy, TriggerMode, WorkflowDefinition
@@ -149,6 +159,8 @@ class Outcomes:
     def holds_with_waits(self, condition: Condition | None) -> Formula:
         """Return the formula that the condition holds, with a variable for each part that results do not decide."""
         match condition:
+            case None:
+                return TRUE
             case Not(part):
                 return ~self.holds_with_waits(part)
             case AllOf(parts):
@@ -156,6 +168,7 @@ class Outcomes:
             case AnyOf(parts):
                 return any_holds(map(self.holds_with_waits, parts))
             case _:
+                assert_uncombined(condition)
                 happens = within(Variable(len(self.steps), repr(condition)), 1, 1)
                 return self.must_hold(condition) | self.may_hold(condition) & happens
 
@@ -181,8 +194,23 @@ class Outcomes:
                 return self[index].is_stored
             case ResultDelivered(index) if index < len(self.steps):
                 return self[index].is_stored & undecided
-            case _:
+            case (
+                PriceThreshold()
+                | OracleValue()
+                | DataHash()
+                | MultiSig()
+                | TimeThreshold()
+                | BlockThreshold()
+                | ResultCompare()
+                | HasResult()
+                | ChainEvent()
+                | ResultDelivered()
+                | CallReturnsTrue()
+                | DynamicCondition()
+            ):
                 return undecided
+            case _:
+                assert_never(condition)
 
     def _compare(self, test: ResultCompare) -> Formula:
         step = self.steps[test.phase_index]

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import IntEnum
+from typing import assert_never
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.conditions.truth_values import HasNoTruthValue
@@ -404,7 +405,7 @@ class Not(HasNoTruthValue):
         require_condition(self.condition)
 
 
-Condition = (
+Leaf = (
     Always
     | PriceThreshold
     | TimeThreshold
@@ -418,10 +419,17 @@ Condition = (
     | HasResult
     | CallReturnsTrue
     | DynamicCondition
-    | AllOf
-    | AnyOf
-    | Not
 )
+"""A condition without children.
+
+A `match` that treats leaves differently lists every one and ends with `assert_never`, so that mypy names the code that
+a new leaf must change. A `match` that treats all other leaves alike ends with `assert_uncombined`.
+"""
+Condition = Leaf | AllOf | AnyOf | Not
+
+
+def assert_uncombined(condition: Leaf | Not) -> None:
+    """Make mypy reject a `match` whose default case a new way to combine conditions would reach. Does nothing."""
 
 
 def _phase_topic(index: PhaseIndex) -> bytes:
@@ -486,7 +494,7 @@ def alarm_phases_in(condition: Condition) -> Iterator[PhaseIndex]:
     return (stream for stream in streams if stream is not None)
 
 
-def leaves_of(condition: Condition) -> Iterator[Condition]:
+def leaves_of(condition: Condition) -> Iterator[Leaf]:
     """Yield the leaves of a condition tree, from left to right."""
     match condition:
         case AllOf(conditions) | AnyOf(conditions):
@@ -565,6 +573,8 @@ def _condition_phrase(condition: Condition) -> str:
             return "the workflow's code returns True"
         case Not(child):
             return f"it is not true that {_condition_phrase(child)}"
+        case _:
+            assert_never(condition)
 
 
 def _format_date_suffix(timestamp: int) -> str:

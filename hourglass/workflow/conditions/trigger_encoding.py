@@ -11,7 +11,7 @@ the handler process, which runs the predicate.
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields
 from itertools import count
-from typing import Any
+from typing import Any, assert_never
 
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
@@ -26,6 +26,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     DynamicCondition,
     FilteredEvent,
     HasResult,
+    Leaf,
     MultiSig,
     Not,
     OracleValue,
@@ -50,10 +51,10 @@ MAX_CONDITIONS = 16
 
 ENVELOPE_ABI = ("uint8", "bytes")
 CHILDREN_ABI = ("bytes[]",)
-CALL_TYPE, CALL_ABI = 255, ("address", "bytes")
-"""The type tag and the ABI types that encode a view call condition. Only a handler process and its agent use this
-encoding. The contract does not accept it.
-"""
+CALL_TYPE = 255
+"""The type tag of a view call condition. Only a handler process and its agent use it. The contract rejects it."""
+CALL_ABI = ("address", "bytes")
+"""The contract and the calldata of a view call condition."""
 
 
 def encode(condition: Condition) -> bytes:
@@ -169,17 +170,34 @@ def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> byt
         case Not(child):
             kind = TriggerConditionType.NOT
             params = _encode(child, budget, depth + 1)
-        case other:
-            leaf = other.event if isinstance(other, ResultDelivered | HasResult | DynamicCondition) else other
-            if isinstance(leaf, FilteredEvent):
-                raise TriggerError(
-                    "a condition with `where` can't be stored in a definition: use `where` only in a phase's "
-                    "`when`."
-                )
-            kind = TYPE_BY_CLASS[ResultCompare if isinstance(leaf, ResultCompare) else type(leaf)]
-            values = [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf) if leaf_field.compare]
-            params = abi.encode(LEAVES[kind].params, values)
+        case FilteredEvent():
+            raise TriggerError(
+                "a condition with `where` can't be stored in a definition: use `where` only in a phase's `when`."
+            )
+        case ResultDelivered() | HasResult() | DynamicCondition():
+            kind, params = _encode_leaf(condition.event)
+        case (
+            Always()
+            | PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | TimeThreshold()
+            | BlockThreshold()
+            | ResultCompare()
+            | ChainEvent()
+        ):
+            kind, params = _encode_leaf(condition)
+        case _:
+            assert_never(condition)
     return abi.encode(ENVELOPE_ABI, [int(kind), params])
+
+
+def _encode_leaf(leaf: Leaf) -> tuple[TriggerConditionType, bytes]:
+    """Return the type tag and the parameters of a leaf that has a row in `LEAVES`: its compared fields, in order."""
+    kind = TYPE_BY_CLASS[ResultCompare if isinstance(leaf, ResultCompare) else type(leaf)]
+    values = [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf) if leaf_field.compare]
+    return kind, abi.encode(LEAVES[kind].params, values)
 
 
 def _encode_children(conditions: tuple[Condition, ...], budget: _ComplexityLimiter, depth: int) -> bytes:
@@ -301,7 +319,7 @@ def with_computed(stored: Condition, computed: Condition) -> Condition:
     return map_leaves(stored, lambda leaf: computed if isinstance(leaf, DynamicCondition) else leaf)
 
 
-def map_leaves(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:
+def map_leaves(condition: Condition, change: Callable[[Leaf], Condition]) -> Condition:
     """Return a copy of the condition with `change` applied to each leaf, from left to right."""
     match condition:
         case AllOf(conditions):

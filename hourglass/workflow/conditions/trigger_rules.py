@@ -16,10 +16,11 @@ not short-circuit, so malformed data for any child is always an error.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, assert_never
 
 from hourglass.common.keccak import keccak
 from hourglass.workflow.conditions.approval_encoding import SIGNATURE_BYTES, is_approval, with_standard_v
+from hourglass.workflow.conditions.leaf_kinds import LeafInput, input_of, is_watched
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_SIGNERS,
     MAX_TOPICS,
@@ -40,6 +41,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultCompare,
     ResultDelivered,
     TimeThreshold,
+    assert_uncombined,
     leaves_of,
 )
 from hourglass.workflow.encoding import abi
@@ -108,6 +110,8 @@ def condition_holds(condition: Condition, facts: ConditionFacts, data: bytes, re
             return any(_evaluate_children(conditions, facts, data, recover))
         case Not(child):
             return not condition_holds(child, facts, data, recover)
+        case _:
+            assert_never(condition)
 
 
 def evaluate_from_results(
@@ -140,8 +144,22 @@ def _evaluate_from_results(condition: Condition, results: Mapping[PhaseIndex, by
         case AnyOf(conditions):
             outcomes = {_evaluate_from_results(child, results) for child in conditions}
             return True if True in outcomes else None if None in outcomes else False
-        case _:
+        case (
+            PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | TimeThreshold()
+            | BlockThreshold()
+            | HasResult()
+            | ChainEvent()
+            | ResultDelivered()
+            | CallReturnsTrue()
+            | DynamicCondition()
+        ):
             return None
+        case _:
+            assert_never(condition)
 
 
 def _evaluate_children(
@@ -241,19 +259,18 @@ def negated_approvers(condition: Condition) -> frozenset[Address]:
         case Not(child):
             return approvers(child)
         case _:
+            assert_uncombined(condition)
             return frozenset()
 
 
 def needs_offchain_data(condition: Condition) -> bool:
     """Return True if the condition needs an off-chain value or approvals."""
-    return any(
-        isinstance(leaf, PriceThreshold | OracleValue | DataHash | MultiSig) for leaf in leaves_of(condition)
-    )
+    return any(is_watched(leaf) or input_of(leaf) is LeafInput.APPROVALS for leaf in leaves_of(condition))
 
 
 def compares_watched_value(condition: Condition) -> bool:
     """Return True if the condition compares a watched price or oracle value."""
-    return any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in leaves_of(condition))
+    return any(input_of(leaf) is LeafInput.WATCHED_NUMBER for leaf in leaves_of(condition))
 
 
 def build_trigger_data(
@@ -288,8 +305,18 @@ def build_trigger_data(
                 return log_of(node) or b""
             case ResultDelivered():
                 return log_of(node.event) or b""
-            case _:
+            case (
+                Always()
+                | TimeThreshold()
+                | BlockThreshold()
+                | ResultCompare()
+                | HasResult()
+                | CallReturnsTrue()
+                | DynamicCondition()
+            ):
                 return b""
+            case _:
+                assert_never(node)
 
     return data_of(condition)
 

@@ -2,6 +2,7 @@
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.conditions.forms import NEVER, join_all, join_any, opposite
+from hourglass.workflow.conditions.leaf_kinds import is_awaited
 from hourglass.workflow.conditions.stored_waits import ended_wait_of, wait_of
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
@@ -9,20 +10,16 @@ from hourglass.workflow.conditions.trigger_conditions import (
     AnyOf,
     Condition,
     HasResult,
+    Leaf,
     Not,
-    ResultCompare,
     ResultDelivered,
+    assert_uncombined,
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.limits import MAX_PHASES
-
-
-def is_awaited(leaf: Condition) -> bool:
-    """Return False for a condition that earlier phases' results decide."""
-    return not isinstance(leaf, Always | ResultCompare | HasResult)
 
 
 def is_left_to_operators(condition: Condition | None) -> bool:
@@ -46,10 +43,11 @@ def assuming_waits(condition: Condition, outcome: bool) -> Condition:
         case ResultDelivered(index) if outcome:
             return HasResult(index)
         case _:
+            assert_uncombined(condition)
             return Always() if outcome else NEVER
 
 
-def awaited_conditions(condition: bytes) -> list[Condition]:
+def awaited_conditions(condition: bytes) -> list[Leaf]:
     """Return the leaves of an encoded condition for which a phase may have to wait."""
     try:
         leaves = leaves_of(decode(condition, map(PhaseIndex, range(MAX_PHASES)))) if condition else ()

@@ -4,22 +4,15 @@ A definition does not record a `watch` function, and a rollback has no source. T
 """
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.leaf_kinds import LeafInput, input_of, is_threshold, is_watched
 from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_conditions import (
-    BlockThreshold,
-    Condition,
-    DataHash,
-    DynamicCondition,
-    OracleValue,
-    PriceThreshold,
-    TimeThreshold,
+    Leaf,
     leaves_of,
 )
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.series import alarm_plan_of
-
-_WATCHED = PriceThreshold | OracleValue | DataHash
 
 
 def is_watcher(definition: WorkflowDefinition) -> bool:
@@ -28,11 +21,8 @@ def is_watcher(definition: WorkflowDefinition) -> bool:
         return False
     return any(
         alarm_plan_of(phase) is not None
-        or (
-            not phase.dependencies
-            and any(isinstance(leaf, _WATCHED | DynamicCondition) for leaf in _leaves(phase))
-        )
-        or any(isinstance(leaf, _WATCHED) for leaf in _leaves(phase))
+        or (not phase.dependencies and any(input_of(leaf) is LeafInput.CODE for leaf in _leaves(phase)))
+        or any(map(is_watched, _leaves(phase)))
         for phase in definition.phases
     )
 
@@ -55,12 +45,11 @@ def watches_present(phase: PhaseDefinition) -> bool:
     """Return True for a stream with `until`, and for a condition on a watched value without events or approvals."""
     leaves = _leaves(phase)
     return alarm_plan_of(phase) is not None or (
-        any(isinstance(leaf, _WATCHED) for leaf in leaves)
-        and all(isinstance(leaf, _WATCHED | TimeThreshold | BlockThreshold) for leaf in leaves)
+        any(map(is_watched, leaves)) and all(is_watched(leaf) or is_threshold(leaf) for leaf in leaves)
     )
 
 
-def _leaves(phase: PhaseDefinition) -> list[Condition]:
+def _leaves(phase: PhaseDefinition) -> list[Leaf]:
     """Return the leaves of a condition that operators evaluate, or nothing for any other phase."""
     if phase.phase_type is not PhaseType.CONDITIONAL or phase.options.trigger_mode is TriggerMode.SOURCE:
         return []

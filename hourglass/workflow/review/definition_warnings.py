@@ -22,19 +22,18 @@ from hourglass.workflow.authoring.requirements import Requirements
 from hourglass.workflow.authoring.stake_tolerance import ManipulationMethod, stake_tolerance
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.leaf_kinds import LeafInput, input_of, is_result_test
 from hourglass.workflow.conditions.stored_waits import decode_whole_condition
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     AnyOf,
     Condition,
     FilteredEvent,
-    HasResult,
+    Leaf,
     MultiSig,
-    OracleValue,
-    PriceThreshold,
     ResultCompare,
-    ResultDelivered,
     alarm_phases_in,
+    assert_uncombined,
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode
@@ -395,14 +394,13 @@ def _guaranteed_results(phase: Phase[Any], phase_definition: PhaseDefinition) ->
 
 def _results_implied_by(condition: Condition) -> frozenset[PhaseIndex]:
     match condition:
-        case ResultCompare() | ResultDelivered() | HasResult():
-            return frozenset({condition.phase_index})
         case AllOf(conditions):
             return frozenset[PhaseIndex]().union(*map(_results_implied_by, conditions))
         case AnyOf(conditions):
             return frozenset.intersection(*map(_results_implied_by, conditions))
         case _:
-            return frozenset()
+            assert_uncombined(condition)
+            return frozenset({condition.phase_index} if is_result_test(condition) else ())
 
 
 def _may_lack_result(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
@@ -422,7 +420,9 @@ def _warn_non_numeric_comparison(
         match leaf:
             case ResultCompare(index):
                 compared = workflow.phases[index]
-            case PriceThreshold() | OracleValue() if _compares_first_dependency(phase, phase_definition):
+            case _ if input_of(leaf) is LeafInput.WATCHED_NUMBER and _compares_first_dependency(
+                phase, phase_definition
+            ):
                 compared = workflow.phases[phase_definition.dependencies[0]]
             case _:
                 continue
@@ -444,7 +444,7 @@ def _warn_skipped_if_slow(
     """
     if not phase_definition.options.skip_if_unmet or not _compares_first_dependency(phase, phase_definition):
         return
-    if any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in leaf_conditions(phase_definition)):
+    if any(input_of(leaf) is LeafInput.WATCHED_NUMBER for leaf in leaf_conditions(phase_definition)):
         name = workflow.phases[phase_definition.dependencies[0]].name
         yield (
             f"Its condition compares a value that operators take from {name!r}, so the contract can't distinguish "
@@ -503,7 +503,7 @@ def _warn_unwatched_approvals(phase: Phase[Any], phase_definition: PhaseDefiniti
         )
 
 
-def leaf_conditions(phase: PhaseDefinition) -> Iterator[Condition]:
+def leaf_conditions(phase: PhaseDefinition) -> Iterator[Leaf]:
     """Yield the leaves of the phase's trigger condition, if it has one."""
     if phase.trigger_condition:
         yield from leaves_of(decode_whole_condition(phase))

@@ -6,16 +6,26 @@ and not for another, because the phases evaluate it at different times.
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from typing import assert_never
 
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
     AnyOf,
+    BlockThreshold,
+    CallReturnsTrue,
+    ChainEvent,
     Condition,
+    DataHash,
+    DynamicCondition,
     HasResult,
+    MultiSig,
     Not,
+    OracleValue,
+    PriceThreshold,
     ResultCompare,
     ResultDelivered,
+    TimeThreshold,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import WorkflowDefinition
@@ -104,8 +114,22 @@ def _meet_first_goal(definition: WorkflowDefinition, scenario: _Scenario) -> Ite
             if _has_solution([each for each in comparisons if each[0].phase_index == index]):
                 needed = ((HasResult(index), True),) if holds else ()
                 yield replace(scenario, goals=(*needed, *rest), comparisons=comparisons)
-        case _:
+        case (
+            Always()
+            | PriceThreshold()
+            | OracleValue()
+            | DataHash()
+            | MultiSig()
+            | TimeThreshold()
+            | BlockThreshold()
+            | ChainEvent()
+            | ResultDelivered()
+            | CallReturnsTrue()
+            | DynamicCondition()
+        ):
             yield replace(scenario, goals=rest)
+        case _:
+            assert_never(condition)
 
 
 def _has_alternatives(goal: Goal) -> bool:
