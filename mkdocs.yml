@@ -216,6 +216,7 @@ nav:
       - archive/upgrade-from-0.6.md
       - archive/upgrade-from-0.5.md
       - archive/changelog.md
+      - archive/contracts.md
       - archive/vaults.md
       - archive/consumers.md
       - archive/keepers.md

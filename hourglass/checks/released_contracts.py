@@ -21,11 +21,12 @@ REDEPLOY_ADVICE = (
     "readers, and put the new address in `deliver_to`."
 )
 MOVE_READERS = (
-    "Then move its readers, its gas deposit and `deliver_to`: the manual's page upgrade#move-a-guarded-feed."
+    "Then move its readers, its gas deposit and `deliver_to`: "
+    "the manual's page archive/contracts#move-a-guarded-feed."
 )
 MOVE_SCHEDULES = (
     "Remove `schedules` from the network file, run `hourglass deploy schedules`, and move the schedules: "
-    "the manual's page upgrade#move-schedules."
+    "the manual's page archive/contracts#move-schedules."
 )
 MOVE_VAULT = "Move to a new fee vault: the manual's page upgrade#move-to-a-new-vault."
 
@@ -167,11 +168,12 @@ BLOCKED_BY_NUMBER = Flaw(
 UNCHECKED_MEANING = Flaw(
     "The feed cannot check a value's phase name and decimals, so only the commands keep a release from rescaling it.",
     "State the feed's decimals on its phase. For the check on-chain, deploy a new policy and feed: "
-    "the manual's page upgrade#state-the-decimals.",
+    "the manual's page archive/contracts#state-the-decimals.",
 )
 UNSTATED_DECIMALS = Flaw(
     "The feed's stream states no decimals, so the feed would accept a release that rescales its values.",
-    "State the feed's decimals on its phase, and publish the release: the manual's page upgrade#state-the-decimals.",
+    "State the feed's decimals on its phase, and publish the release: "
+    "the manual's page archive/contracts#state-the-decimals.",
 )
 REPLACE_FORWARDER = "Replace the forwarder: the manual's page upgrade#replace-a-forwarder."
 REPEATED_CALLS = Flaw(

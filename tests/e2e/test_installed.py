@@ -120,7 +120,7 @@ def install(folder: Path, script: str) -> None:
 
 @pytest.mark.timeout(1_800)
 def test_a_fresh_installation_runs_the_demo_and_tests_runs_and_publishes_a_project(tmp_path: Path) -> None:
-    (readme,) = blocks("README.md", "sh", "## Build your own service")
+    (readme,) = blocks("README.md", "sh", "## Build your own service", until="\n## ")
     *installation, demo, create, serve = (line.partition("  #")[0].strip() for line in readme.splitlines())
     tutorial_installation, create_keeper, *_, test_keeper = blocks("docs/tutorial.md", "sh")
     assert " && ".join(tutorial_installation.splitlines()).startswith(" && ".join(installation)), (

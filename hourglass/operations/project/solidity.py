@@ -24,7 +24,7 @@ BUILD_PLACEHOLDER = re.compile(r'"\{\{(\w+)\.(abi|bytecode)\}\}"')
 """Stands for a bundled contract's ABI or creation code, so that scripts deploy the package's own builds."""
 FOREIGN_FOLDERS = frozenset({"lib", "node_modules", "dependencies", "out", "cache"})
 """The top-level folders of a Foundry project that hold dependencies and build output."""
-GUIDE = "the manual's page upgrade#update-your-own-feed"
+GUIDE = "the manual's page archive/contracts#update-your-own-feed"
 NO_HALT = (
     "calls `_move`, so the feed does not halt: after a move beyond its bounds, it serves the earlier price "
     "as current"

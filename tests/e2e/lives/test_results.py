@@ -33,7 +33,7 @@ async def test_a_pause_acts_once_per_depeg_and_every_payout_waits_for_its_target
         open_world(tmp_path, {"a.prices.example": url}) as world,
     ):
         bill = await Bill.open(world)
-        code, _ = blocks("README.md", "python")
+        code, *_ = blocks("docs/developers/depeg-guard.md", "python")
         guard = await create_responder(world, "my-guard", code, "Pool", "pause()")
         payouts = await create_payouts(world)
         await guard.launch()

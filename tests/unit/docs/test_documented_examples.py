@@ -138,20 +138,20 @@ def test_the_tutorial_quotes_the_files_of_the_keeper_template(tmp_path: Path) ->
     assert yaml.safe_load(settings.text).items() <= declared.items()
 
 
-def test_the_readme_quotes_the_keeper_template(tmp_path: Path) -> None:
-    write_project(tmp_path / "my-keeper", "keeper")
-    _, workflow = blocks(ROOT / "README.md", "python")
-    assert (tmp_path / "my-keeper" / "workflow.py").read_text("utf-8").endswith(workflow.text)
-
-
-def test_the_readme_and_the_guide_quote_the_depeg_guard_template(tmp_path: Path) -> None:
+def test_the_guide_quotes_the_depeg_guard_template(tmp_path: Path) -> None:
     write_project(tmp_path / "my-guard", "depeg-guard")
     code = (tmp_path / "my-guard" / "workflow.py").read_text("utf-8").partition("\n\n")[2]
-    (readme, _), (guide, *_) = (
-        blocks(ROOT / "README.md", "python"),
-        blocks(GUIDES / "depeg-guard.md", "python"),
-    )
-    assert (readme.text, guide.text) == (code, f"# workflow.py\n{code}")
+    guide, *_ = blocks(GUIDES / "depeg-guard.md", "python")
+    assert guide.text == f"# workflow.py\n{code}"
+
+
+def test_the_readme_outlines_the_depeg_guard_template(tmp_path: Path) -> None:
+    write_project(tmp_path / "my-guard", "depeg-guard")
+    template = (tmp_path / "my-guard" / "workflow.py").read_text("utf-8").splitlines()
+    (outline,) = blocks(ROOT / "README.md", "python compile-only")
+    quoted = [line.partition(" ...")[0] for line in outline.text.splitlines() if line]
+    assert quoted
+    assert quoted == [line for line in template if line in quoted]
 
 
 # ── Commands ──────────────────────────────────────────────────────────────────────────────────────────
