@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
 from pathlib import Path
-from typing import Any
+from typing import Literal
 
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.file_writing import write_record
@@ -29,7 +29,7 @@ from hourglass.operations.safe.files import write_batch
 from hourglass.operations.safe.simulation import SimulatedBatch, is_safe, verify_calls
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, TxHash
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +93,37 @@ def _group_operations(changes: Sequence[Change], *, has_delay: bool) -> list[lis
     return [*groups, shared] if shared else groups
 
 
+@dataclass(frozen=True, slots=True)
+class SentChange:
+    """A change whose transaction has been mined."""
+
+    chain_id: int
+    description: str
+    gas_used: int
+    transaction: TxHash
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """Something that a chain's remaining changes wait for."""
+
+    chain_id: int
+    waits_for: Literal["upkeep", "timelock", "signature"]
+    detail: str
+
+
+@dataclass(frozen=True, slots=True)
+class UnsignedBatch:
+    """The files of a batch that another account must sign."""
+
+    chain_id: int
+    sender: Address
+    file: Path
+    """The batch, in the format of the Safe's Transaction Builder."""
+    calldata_file: Path
+    caveats: tuple[str, ...]
+
+
 @dataclass(slots=True)
 class Applier:
     """One run of `hourglass avs apply`. It keeps no state between runs except the record."""
@@ -101,9 +132,9 @@ class Applier:
     avs_file: Path
     account: SigningAccount | None
     progress: Progress
-    sent: list[dict[str, Any]] = field(default_factory=list)
-    waiting: list[dict[str, Any]] = field(default_factory=list)
-    batches: list[dict[str, Any]] = field(default_factory=list)
+    sent: list[SentChange] = field(default_factory=list)
+    waiting: list[Wait] = field(default_factory=list)
+    batches: list[UnsignedBatch] = field(default_factory=list)
     """The files written for other accounts to sign."""
     _key_holders: dict[int, Address] = field(default_factory=dict)
     """The ordinary account whose signature each chain waits for."""
@@ -158,7 +189,7 @@ class Applier:
                 problem = await self._send_upkeep(site, change, may_fund=may_fund)
             if problem is not None:
                 detail = f"Someone must {change.description}. {problem}"
-                self.waiting.append({"chain": site.chain_id, "for": "upkeep", "detail": detail})
+                self.waiting.append(Wait(site.chain_id, "upkeep", detail))
         return len(self.sent) > sent_before
 
     async def _send_upkeep(self, site: AvsSite, change: Change, *, may_fund: bool) -> str | None:
@@ -188,7 +219,7 @@ class Applier:
         if self.account is None or not self.needs_another_key:
             return
         needed = " and ".join(f"{holder} on chain {chain}" for chain, holder in self._key_holders.items())
-        files = ", ".join(batch["file"] for batch in self.batches if batch["chain"] in self._key_holders)
+        files = ", ".join(str(batch.file) for batch in self.batches if batch.chain_id in self._key_holders)
         error = unusable_key_error(
             f"--key belongs to {self.account.address}, but the next transactions must come from {needed}. "
             "Nothing was sent."
@@ -208,8 +239,9 @@ class Applier:
         )
 
     async def _send(self, site: AvsSite, change: Change) -> None:
-        row = {"chain": site.chain_id, "change": change.description}
-        if any(row.items() <= earlier.items() for earlier in self.sent):
+        if any(
+            sent.chain_id == site.chain_id and sent.description == change.description for sent in self.sent
+        ):
             detail = (
                 f"On chain {site.chain_id}, the call to {change.description} was mined but had no effect."
             )
@@ -222,12 +254,12 @@ class Applier:
             if change.creates is None or not await site.chain.has_code(change.creates):
                 raise
             return
-        self.sent.append(row | {"gas": receipt.gas_used, "transaction": "0x" + receipt.tx_hash.hex()})
+        self.sent.append(SentChange(site.chain_id, change.description, receipt.gas_used, receipt.tx_hash))
 
     async def _hand_over(self, site: AvsSite, turn: NextBatch) -> None:
         if turn.ready_at:
             text = f"The timelock holds {turn.held} changes until {format_timestamp(turn.ready_at)}."
-            self.waiting.append({"chain": site.chain_id, "for": "timelock", "detail": text})
+            self.waiting.append(Wait(site.chain_id, "timelock", text))
             return
         sender = turn.sender
         chain = site.chain
@@ -254,15 +286,14 @@ class Applier:
         files = [self._batch_file(batch) for batch in batches]
         for batch, file in zip(batches, files, strict=True):
             written = write_batch(batch, sender, file)
-            shown = {
-                "file": str(written.file),
-                "calldata file": str(written.calldata_file),
-                "caveats": list(written.caveats),
-            }
-            self.batches.append({"chain": site.chain_id, "sender": str(sender), **shown})
+            self.batches.append(
+                UnsignedBatch(
+                    site.chain_id, sender, written.file, written.calldata_file, tuple(written.caveats)
+                )
+            )
         actions = "; ".join(change.description for change in turn.transactions)
         detail = f"{sender} must {actions}. {how.format(' and then '.join(map(str, files)))}"
-        self.waiting.append({"chain": site.chain_id, "for": "signature", "detail": detail})
+        self.waiting.append(Wait(site.chain_id, "signature", detail))
 
     def _batch_file(self, batch: SimulatedBatch) -> Path:
         part = f".part{batch.part}" if batch.parts > 1 else ""

@@ -190,19 +190,21 @@ async def _is_launched(deployment: AvsDeployment) -> bool:
 
 
 def _show_result(output: Format, result: dict[str, Any], remaining: "AvsPlan", applier: "Applier") -> None:
-    from hourglass.cli.avs.plan_view import note_fields, print_notes
+    from hourglass.cli.avs.plan_view import batch_fields, note_fields, print_notes, sent_fields, wait_fields
 
     notes = note_fields(remaining)
-    notes["waiting"] = applier.waiting + notes["waiting"]
+    notes["waiting"] = list(map(wait_fields, applier.waiting)) + notes["waiting"]
     if output is Format.json:
-        show_record(output, result | {"sent": applier.sent, "batches": applier.batches} | notes)
+        sent = list(map(sent_fields, applier.sent))
+        batches = list(map(batch_fields, applier.batches))
+        show_record(output, result | {"sent": sent, "batches": batches} | notes)
         return
     show_record(
         output, result | {"complete": "yes" if result["complete"] else "no", "sent": len(applier.sent)}
     )
     for batch in applier.batches:
-        for caveat in batch["caveats"]:
-            print_warning(f"{Path(batch['file']).name}: {caveat}")
+        for caveat in batch.caveats:
+            print_warning(f"{batch.file.name}: {caveat}")
     print_notes(notes)
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import typer
 
-from hourglass.avs.applying import next_turn
+from hourglass.avs.applying import SentChange, UnsignedBatch, Wait, next_turn
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.networks import TRANSPORTER_WARNING
 from hourglass.avs.planning.changes import Change
@@ -94,6 +94,32 @@ async def _cost_fields(site: AvsSite, changes: list[Change]) -> dict[str, Any]:
         "gas": total,
         "wei": total * costs.gas_price_wei,
         "simulated": costs.is_simulated,
+    }
+
+
+def sent_fields(change: SentChange) -> dict[str, Any]:
+    """Return a mined change as JSON."""
+    return {
+        "chain": change.chain_id,
+        "change": change.description,
+        "gas": change.gas_used,
+        "transaction": "0x" + change.transaction.hex(),
+    }
+
+
+def wait_fields(wait: Wait) -> dict[str, Any]:
+    """Return a wait as JSON, with the fields of a plan's own waits."""
+    return {"chain": wait.chain_id, "for": wait.waits_for, "detail": wait.detail}
+
+
+def batch_fields(batch: UnsignedBatch) -> dict[str, Any]:
+    """Return a batch's files as JSON."""
+    return {
+        "chain": batch.chain_id,
+        "sender": str(batch.sender),
+        "file": str(batch.file),
+        "calldata file": str(batch.calldata_file),
+        "caveats": list(batch.caveats),
     }
 
 
