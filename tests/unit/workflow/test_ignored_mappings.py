@@ -83,9 +83,10 @@ def test_dev_warns_before_it_starts_a_network(tmp_path: Path, monkeypatch: pytes
         raise InterruptedError(text)
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("hourglass.cli.local.dev.load_workflow", lambda _: build(dict))
-    for name in ("operator_sets_of", "preload", "_require_free_port"):
+    monkeypatch.setattr("hourglass.cli.local.preview.load_workflow", lambda _: build(dict))
+    monkeypatch.setattr("hourglass.cli.local.preview.operator_sets_of", lambda *_: ())
+    for name in ("preload", "_require_free_port"):
         monkeypatch.setattr(f"hourglass.cli.local.dev.{name}", lambda *_: ())
-    monkeypatch.setattr("hourglass.cli.local.dev.warn", stop)
+    monkeypatch.setattr("hourglass.cli.local.preview.warn", stop)
     with pytest.raises(InterruptedError, match="hosts"):
         CliRunner().invoke(app, ["dev", "--workflow", "w.py"], catch_exceptions=False)

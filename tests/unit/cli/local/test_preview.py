@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.cli.local.dev import call_in_child
+from hourglass.cli.local.preview import call_in_child
 
 pytestmark = [pytest.mark.processes, pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")]
 
