@@ -261,10 +261,20 @@ def _operator_problem(
     if other is not None and is_rival and (reported is None or reported.code not in SIGNATURE_PROBLEM_CODES):
         return Problem(Reason.DISAGREED.code, Source.SIGNATURE, results=(other.result,))
     if reported is None:
-        if other is not None:
-            detail = f"It signed only in {format_round(other.round)}."
-            return Problem(Reason.NO_ANSWER.code, Source.SIGNATURE, detail)
-        return Problem(Reason.NO_ANSWER.code, Source.AGGREGATOR) if answers.is_complete else None
+        return _infer_silence(answers, other)
+    return _interpret_report(attempt, answer, reported)
+
+
+def _infer_silence(answers: OperatorResponses, signed: SignedResult | None) -> Problem | None:
+    """Return the problem of a member about which none was reported, or None if the responses are incomplete."""
+    if signed is not None:
+        detail = f"It signed only in {format_round(signed.round)}."
+        return Problem(Reason.NO_ANSWER.code, Source.SIGNATURE, detail)
+    return Problem(Reason.NO_ANSWER.code, Source.AGGREGATOR) if answers.is_complete else None
+
+
+def _interpret_report(attempt: PhaseAttempt, answer: OperatorResponse, reported: Problem) -> Problem:
+    """Return a reported problem as it appears in the light of the attempt's outcome."""
     if attempt.status is PhaseStatus.INTERRUPTED and reported.reason is Reason.STILL_WORKING:
         return replace(reported, code=Reason.PHASE_NOT_OPEN.code, detail="the execution ended first")
     if reported.code in ENDPOINT_LAG_CODES:
@@ -278,8 +288,8 @@ def _operator_problem(
         return replace(
             reported, code=Reason.NO_ANSWER.code, detail="it received the request after the phase had ended"
         )
-    if other is not None and reported.code == Reason.OUTVOTED.code:
-        return replace(reported, results=(other.result,))
+    if answer.signed and reported.code == Reason.OUTVOTED.code:
+        return replace(reported, results=(answer.signed[0].result,))
     return reported
 
 

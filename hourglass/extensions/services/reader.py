@@ -1,7 +1,7 @@
 """Collects the facts about a service from the chains, the aggregators and the bus."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import product
@@ -179,7 +179,7 @@ class _Survey:
 
     async def run(self) -> None:
         sources = self.sources
-        chain = self.sources.chain
+        chain = sources.chain
         latest = await chain.latest_workflow(self.creator, self.facts.name)
         self.facts = replace(self.facts, now=(await chain.head()).timestamp, latest=latest)
         if latest is None:
@@ -187,66 +187,98 @@ class _Survey:
         if sources.find_faults is not None:
             faults = await sources.find_faults(latest, self.service.suspects)
             self.facts = replace(self.facts, faults=tuple(faults))
-        if sources.schedules is None and self.facts.declared_triggers:
-            self._note("The network file has no `chain.schedules`, so the schedules could not be read.")
-        if sources.deliveries is None:
-            self._note("The network file has no `chain.deliveries`, so the consumers could not be read.")
+        self._note_missing_settings()
         schedules = await read_schedules(sources, self.creator, self.facts.name)
         renewal = None if sources.renewals is None else await sources.renewals.account_of(self.creator)
         days = _days_to_search(latest, schedules)
         self.created_at = await read_creation_time(chain, latest)
         window = self.window = await self.open_window(chain, days)
-        self.starters = {
-            self.creator,
-            *(each.schedule for each in schedules),
-            *([renewal.address] if renewal else []),
-        }
-        self.starts = await find_starts(window, latest, self.starters, sources.deliveries)
-        if window.cache.cut_at and sources.deliveries:
-            count = await sources.deliveries.count_executions_before(BlockNumber(window.head.number + 1))
-            earlier = [
-                await find_latest_start(chain, latest, each.schedule, each.usage.timing.payload, count)
-                for each in schedules
-                if each.is_active and each.usage and each.usage.timing
-            ]
-            self.starts = sorted({*self.starts, *filter(None, earlier)}, reverse=True)
+        await self._find_starts(window, latest, schedules, renewal)
         self.payloads = separate_payloads(schedules)
+        runs = await self._read_runs(window)
+        waiting = await self._add_account(window, latest, schedules, days)
+        is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
+        served = tuple(run for run in runs if not self._is_refused(run))
+        self.facts = replace(self.facts, now=window.head.timestamp, runs=served, is_paused=is_paused)
+        await self._add_triggers(window, latest, schedules, waiting)
+        await self._read_chains(window, latest, days, schedules, renewal)
+        await self._add_operators(latest)
+
+    def _note_missing_settings(self) -> None:
+        if self.sources.schedules is None and self.facts.declared_triggers:
+            self._note("The network file has no `chain.schedules`, so the schedules could not be read.")
+        if self.sources.deliveries is None:
+            self._note("The network file has no `chain.deliveries`, so the consumers could not be read.")
+
+    async def _find_starts(
+        self,
+        window: Window,
+        latest: RegisteredWorkflow,
+        schedules: Sequence[ScheduleOverview],
+        renewal: RenewalAccount | None,
+    ) -> None:
+        """Set `starters` and `starts`. If the search of logs was cut short, add each timed schedule's latest start."""
+        deliveries = self.sources.deliveries
+        self.starters = {self.creator, *(overview.schedule for overview in schedules)}
+        if renewal is not None:
+            self.starters.add(renewal.address)
+        self.starts = await find_starts(window, latest, self.starters, deliveries)
+        if not window.cache.cut_at or deliveries is None:
+            return
+        count = await deliveries.count_executions_before(BlockNumber(window.head.number + 1))
+        earlier = [
+            await find_latest_start(
+                self.sources.chain, latest, overview.schedule, overview.usage.timing.payload, count
+            )
+            for overview in schedules
+            if overview.is_active and overview.usage and overview.usage.timing
+        ]
+        self.starts = sorted({*self.starts, *filter(None, earlier)}, reverse=True)
+
+    async def _read_runs(self, window: Window) -> list[Run]:
+        """Read the latest executions, and the latest ones of each payload that is judged separately."""
         chosen = {start.execution for start in self.starts[:MAX_RUNS]}
         for payload in self.payloads:
             chosen.update([start.execution for start in self.starts if start.payload == payload][:EDGE_RUNS])
-        runs = tuple(
-            [
-                await check_cause(window, await self.runs.read(window, start))
-                for start in self.starts
-                if start.execution in chosen
-            ]
-        )
-        if (deliveries := sources.deliveries) is not None:
-            runs = tuple([await add_awaited_deliveries(window, deliveries.address, run) for run in runs])
-        waiting = await self._add_account(window, latest, schedules, days)
-        is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
-        runs = tuple(run for run in runs if not self._is_refused(run))
-        self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
-        # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
-        asked = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
-        lacking = (run.state.execution_id for run in runs if run.expired_gates or run.has_timeout)
-        asked += [execution for execution in lacking if execution not in asked]
-        reports = tuple(await sources.read_progress(asked[:MAX_PROGRESS_EXECUTIONS]))
-        triggers = tuple(
-            [
-                await read_trigger(sources, window, latest, each, runs, reports, waiting.get(each.schedule))
-                for each in schedules
-            ]
-        )
+        runs = [
+            await check_cause(window, await self.runs.read(window, start))
+            for start in self.starts
+            if start.execution in chosen
+        ]
+        if (deliveries := self.sources.deliveries) is None:
+            return runs
+        return [await add_awaited_deliveries(window, deliveries.address, run) for run in runs]
+
+    async def _add_triggers(
+        self,
+        window: Window,
+        latest: RegisteredWorkflow,
+        schedules: Sequence[ScheduleOverview],
+        waiting: Mapping[Address, EventHistory],
+    ) -> None:
+        """Add the aggregators' reports, and the state of each schedule."""
+        sources = self.sources
+        runs = self.facts.runs
+        reports = tuple(await sources.read_progress(_choose_reported(runs)))
+        triggers = [
+            await read_trigger(
+                sources, window, latest, overview, runs, reports, waiting.get(overview.schedule)
+            )
+            for overview in schedules
+        ]
         is_exposed = await is_budget_exposed(sources, schedules)
-        self.facts = replace(self.facts, reports=reports, triggers=triggers, is_budget_exposed=is_exposed)
-        await self._read_chains(window, latest, days, schedules, renewal)
+        self.facts = replace(
+            self.facts, reports=reports, triggers=tuple(triggers), is_budget_exposed=is_exposed
+        )
+
+    async def _add_operators(self, latest: RegisteredWorkflow) -> None:
+        """Add the operator tables, and the operators' state on the bus."""
         with self.noting_failure("The operator tables"):
             tables = tuple(await self._read_tables(latest))
             self.facts = replace(self.facts, tables=tables)
-        if sources.read_presence is not None:
+        if self.sources.read_presence is not None:
             with self.noting_failure("The operators' state on the bus"):
-                presence = await sources.read_presence(latest)
+                presence = await self.sources.read_presence(latest)
                 self.facts = replace(self.facts, presence=presence)
 
     def _is_refused(self, run: Run) -> bool:
@@ -449,6 +481,14 @@ class _Survey:
         if not self.facts.receivers:
             await counter.add_actions(self.window, [start.block for start in self.starts])
         return counter.days(now - MIN_DAYS * DAY_S, now)
+
+
+def _choose_reported(runs: Sequence[Run]) -> list[ExecutionId]:
+    """Return the executions whose progress is requested from the aggregators, the most important first."""
+    # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
+    current = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
+    lacking = [run.state.execution_id for run in runs if run.expired_gates or run.has_timeout]
+    return list(dict.fromkeys(current + lacking))[:MAX_PROGRESS_EXECUTIONS]
 
 
 def _days_to_search(latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview]) -> int:

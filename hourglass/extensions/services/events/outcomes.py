@@ -52,37 +52,74 @@ def judge_event(history: EventHistory, now: int) -> ServiceEvent:
 
 
 def _decide(history: EventHistory, now: int) -> _Verdict:
-    running = [each for each in history.executions if each.is_running]
-    calls = [each for each in history.deliveries if each.is_open_call]
-    if history.is_dismissed and not running:
-        if calls and not history.is_unread:
-            return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, calls)), ()))
-        if not calls and not _is_served(history):
-            return _Verdict(EventOutcome.DISMISSED, *_find_failure_by_hand(history) or ())
+    is_running = any(execution.is_running for execution in history.executions)
+    if history.is_dismissed and not is_running and (verdict := _decide_dismissed(history)) is not None:
+        return verdict
     if history.is_unread:
         return _Verdict(EventOutcome.IN_PROGRESS, Reason.HEALTH_UNKNOWN, "It has not been read in full.")
-    deliveries = _open_deliveries(history)
-    need = history.need
-    pending = [each for each in deliveries if each.state is DeliveryState.PENDING]
-    lost = [each for each in deliveries if each.state in (DeliveryState.STRANDED, DeliveryState.LOST)]
     # While the event can still act, a report of a loss would invite a second action by hand.
-    if running or need.step in (Step.START, Step.WAIT, *AGAIN):
-        delays = *map(_describe_delivery, (*lost, *pending)), *_find_overdue_phases(history, now)
-        delay = next(filter(None, delays), None)
-        if not running and need.reason is not None:
-            delay = need.reason, f"{need.detail} {AGAIN.get(need.step, '')}".strip()
-        return _Verdict(EventOutcome.IN_PROGRESS, *delay or ())
+    if is_running or history.need.step in (Step.START, Step.WAIT, *AGAIN):
+        return _Verdict(EventOutcome.IN_PROGRESS, *_find_delay(history, now, is_running=is_running) or ())
     if _is_served(history):
         outcome = EventOutcome.ACTED if _has_acted(history) else EventOutcome.NOT_NEEDED
-        return _Verdict(outcome, *_find_harmless_failure(history) or (None, need.detail))
-    is_cancelled = need.step is Step.DISMISSED and not _is_served_by_hand(history)
-    if not is_cancelled and (loss := _find_lost_work(history) or next(map(_describe_delivery, lost), None)):
-        remark = " Another of its results can still be delivered, so do not repeat that one." * bool(pending)
-        return _Verdict(EventOutcome.LOST, loss[0], loss[1] + remark)
-    waiting = [each for each in deliveries if each.can_act]
+        return _Verdict(outcome, *_find_harmless_failure(history) or (None, history.need.detail))
+    return _decide_unserved(history)
+
+
+def _decide_dismissed(history: EventHistory) -> _Verdict | None:
+    """Return the outcome of a dismissed event that runs no more, or None if the dismissal does not decide it."""
+    calls = [delivery for delivery in history.deliveries if delivery.is_open_call]
+    if calls and not history.is_unread:
+        return _await_deliveries(calls)
+    if not calls and not _is_served(history):
+        return _Verdict(EventOutcome.DISMISSED, *_find_failure_by_hand(history) or ())
+    return None
+
+
+def _decide_unserved(history: EventHistory) -> _Verdict:
+    """Return the outcome of an event that is not served, and for which no execution runs or will start."""
+    is_cancelled = history.need.step is Step.DISMISSED and not _is_served_by_hand(history)
+    if not is_cancelled and (loss := _find_loss(history)) is not None:
+        return _Verdict(EventOutcome.LOST, *loss)
+    waiting = [delivery for delivery in _open_deliveries(history) if delivery.can_act]
     if is_cancelled and not waiting:
         return _Verdict(EventOutcome.DISMISSED)
-    return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, waiting)), ()))
+    return _await_deliveries(waiting)
+
+
+def _await_deliveries(deliveries: Sequence[Delivery]) -> _Verdict:
+    """Return `in_progress`, with the problem of the first delivery that has one."""
+    return _Verdict(EventOutcome.IN_PROGRESS, *next(filter(None, map(_describe_delivery, deliveries)), ()))
+
+
+def _find_delay(history: EventHistory, now: int, *, is_running: bool) -> tuple[Reason, str] | None:
+    """Return the reason and the detail of what holds up an event that can still act, if anything does."""
+    need = history.need
+    if not is_running and need.reason is not None:
+        return need.reason, f"{need.detail} {AGAIN.get(need.step, '')}".strip()
+    undelivered = *_list_lost_deliveries(history), *_list_pending_deliveries(history)
+    delays = *map(_describe_delivery, undelivered), *_find_overdue_phases(history, now)
+    return next(filter(None, delays), None)
+
+
+def _find_loss(history: EventHistory) -> tuple[Reason, str] | None:
+    """Return the reason and the detail of the first lost phase or result, if there is one."""
+    loss = _find_lost_work(history) or next(map(_describe_delivery, _list_lost_deliveries(history)), None)
+    if loss is None:
+        return None
+    reason, detail = loss
+    if _list_pending_deliveries(history):
+        detail += " Another of its results can still be delivered, so do not repeat that one."
+    return reason, detail
+
+
+def _list_pending_deliveries(history: EventHistory) -> list[Delivery]:
+    return [delivery for delivery in _open_deliveries(history) if delivery.state is DeliveryState.PENDING]
+
+
+def _list_lost_deliveries(history: EventHistory) -> list[Delivery]:
+    states = DeliveryState.STRANDED, DeliveryState.LOST
+    return [delivery for delivery in _open_deliveries(history) if delivery.state in states]
 
 
 def _is_served(history: EventHistory) -> bool:

@@ -127,49 +127,72 @@ def judge_outcomes(
     settled = {
         run.version.definition.phases[phase["phase"]].name for run, phase in open_phases if has_check(phase)
     }
-    phases = [
-        (run, index, phase)
-        for run in facts.runs
-        for index, phase in run.state.phases.items()
-        if _outcome_counts(facts, run, index)
-    ]
-    # Executions overlap, so the one that started last need not have the latest outcome.
-    for run, index, phase in sorted(phases, key=lambda each: each[0].end_of(each[1]), reverse=True):
-        definition = run.version.definition.phases[index]
+    for run, index in _list_outcomes(facts):
+        workflow = run.version.definition
+        name = workflow.phases[index].name
         status = run.state.status_of(index, ChainTime(facts.now))
-        is_recorded = phase.status is status or (
-            phase.started is not None and facts.now > phase.started.deadline + GRACE_S
-        )
-        if definition.name in settled or not is_recorded:
+        if name in settled or not _is_recorded(facts, run, index, status):
             continue
-        if index in find_permanent_errors(facts.reports, run) and phase.fallback is None:
-            settled.add(definition.name)
-            yield _permanent_error(AT_RISK if _is_optional(facts, run, index) else UNHEALTHY, run, index)
-        elif _is_missed(facts, run, index):
-            settled.add(definition.name)
-            detail = (
-                f"Phase {definition.name!r} failed in execution {run.label}: its operators signed no result, so it "
-                "was skipped at its deadline. It has not worked since."
-            )
-            yield build_problem(UNHEALTHY, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+        if (failure := _judge_failure(facts, run, index, status)) is not None:
+            settled.add(name)
+            yield failure
         elif status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
             # A fallback's earlier failure no longer matters once its primary phase has worked.
-            workflow = run.version.definition
-            settled.update(workflow.phases[each].name for each in workflow.fallback_chain(index))
-        elif status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) and phase.fallback is None:
-            is_idle_watch = watches_present(definition) and not definition.is_stream
-            # A stream's later execution is judged by its own ticks.
-            is_replaced = definition.is_stream and any(
-                index in each.state.open_phases for each in _newer(facts, run)
-            )
-            if not (is_idle_watch or is_replaced):
-                settled.add(definition.name)
-                outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
-                detail = (
-                    f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
-                )
-                state = AT_RISK if _is_optional(facts, run, index) else UNHEALTHY
-                yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+            settled.update(workflow.phases[link].name for link in workflow.fallback_chain(index))
+
+
+def _list_outcomes(facts: ServiceFacts) -> list[tuple[Run, PhaseIndex]]:
+    """Return the phases whose outcomes count, the latest end first."""
+    phases = [
+        (run, index) for run in facts.runs for index in run.state.phases if _outcome_counts(facts, run, index)
+    ]
+    # Executions overlap, so the one that started last need not have the latest outcome.
+    return sorted(phases, key=lambda outcome: outcome[0].end_of(outcome[1]), reverse=True)
+
+
+def _is_recorded(facts: ServiceFacts, run: Run, index: PhaseIndex, status: PhaseStatus) -> bool:
+    """Return True if the chain has recorded this status, or an aggregator has had the time to record it."""
+    phase = run.state.phases[index]
+    return phase.status is status or (
+        phase.started is not None and facts.now > phase.started.deadline + GRACE_S
+    )
+
+
+def _judge_failure(
+    facts: ServiceFacts, run: Run, index: PhaseIndex, status: PhaseStatus
+) -> ServiceProblem | None:
+    """Return the problem of a phase that has failed, or None if it has not, or if its failure is harmless."""
+    name = run.version.definition.phases[index].name
+    has_fallback = run.state.phases[index].fallback is not None
+    if index in find_permanent_errors(facts.reports, run) and not has_fallback:
+        return _permanent_error(_state_after_failure(facts, run, index), run, index)
+    if _is_missed(facts, run, index):
+        detail = (
+            f"Phase {name!r} failed in execution {run.label}: its operators signed no result, so it "
+            "was skipped at its deadline. It has not worked since."
+        )
+        return build_problem(UNHEALTHY, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+    if status not in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) or has_fallback:
+        return None
+    if _is_harmless_end(facts, run, index):
+        return None
+    outcome = "timed out" if status is PhaseStatus.TIMED_OUT else "could not start"
+    detail = f"Phase {name!r} {outcome} in execution {run.label}, and has not worked since."
+    state = _state_after_failure(facts, run, index)
+    return build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+
+
+def _is_harmless_end(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
+    """Return True for a watching phase that had nothing to do, and for a stream that a later execution continues."""
+    definition = run.version.definition.phases[index]
+    if definition.is_stream:
+        # A stream's later execution is judged by its own ticks.
+        return any(index in later.state.open_phases for later in _newer(facts, run))
+    return watches_present(definition)
+
+
+def _state_after_failure(facts: ServiceFacts, run: Run, index: PhaseIndex) -> ServiceState:
+    return AT_RISK if _is_optional(facts, run, index) else UNHEALTHY
 
 
 def _is_optional(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
