@@ -5,11 +5,12 @@ The files are in the user's cache and not in the deployment record. A record is 
 a role holder from the other signers.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple, Self
 from urllib.parse import urlsplit
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
@@ -24,7 +25,7 @@ from hourglass.chain.endpoints.block_ranges import (
     MAX_RANGE,
     search_in_ranges,
 )
-from hourglass.chain.port import ChainLog
+from hourglass.chain.port import Block, ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.runtime.user_cache import cache_folder
@@ -53,6 +54,35 @@ class Search:
     """The root of the contract's storage after these logs, if known."""
     emitters: tuple[bytes, ...] = ()
     """Each log's contract, in a search of all contracts."""
+
+    @classmethod
+    def of_logs(
+        cls,
+        logs: Sequence[ChainLog],
+        emitter: Address | None,
+        first: int,
+        last: int,
+        last_hash: bytes | None,
+        storage_root: bytes | None,
+    ) -> Self:
+        """Return the storable form of a search of one contract, or of all contracts if `emitter` is None."""
+        stored = tuple((log.block, log.topics, log.data, bytes(log.tx_hash), log.log_index) for log in logs)
+        emitters = () if emitter else tuple(bytes(log.emitter) for log in logs)
+        return cls(first, last, last_hash, stored, storage_root, emitters)
+
+    def to_logs(self, emitter: Address | None) -> list[ChainLog]:
+        """Return the stored logs. `emitter` is the contract that was searched, or None for all contracts."""
+        return [
+            ChainLog(
+                BlockNumber(block),
+                emitter or Address(self.emitters[position]),
+                words,
+                data,
+                TxHash(tx_hash),
+                index,
+            )
+            for position, (block, words, data, tx_hash, index) in enumerate(self.logs)
+        ]
 
 
 SEARCH = TypeAdapter(Search)
@@ -111,6 +141,18 @@ class Grants:
     """The role that grants the other roles. None if the timelock is not deployed."""
 
 
+class _Horizon(NamedTuple):
+    """The state of the chain at the start of a search."""
+
+    head: Block
+    settled: int
+    """The number of the latest block that is not expected to be reorged out."""
+    storage_root: bytes | None
+    """A timelock's storage root, read before `head`. None for other contracts, and without a cache."""
+    cache: LogCache | None
+    """The cache, if the chain is long enough to need it."""
+
+
 @dataclass(slots=True)
 class LogHistory:
     """One chain's logs. Old blocks are searched only once: in one run, or with a cache in all runs."""
@@ -156,29 +198,10 @@ class LogHistory:
         self, first: int, emitter: Address | None, topics: Topics, admin_role: bytes | None
     ) -> list[ChainLog]:
         """Extend the known search to the blocks from `first` to the head. Only a timelock has an `admin_role`."""
-        head = await self.chain.head()
-        root = None
-        # One request searches a young chain, such as a local one.
-        cache = self.cache if head.number > MAX_RANGE else None
-        settled = head.number - REORG_MARGIN_BLOCKS
-        if cache is not None:
-            if emitter is not None and admin_role is not None:
-                root = await self._storage_root(emitter)
-                head = await self.chain.head()
-            settled = await estimate_span_start_block(self.chain, head, SETTLED_SPAN)
+        head, settled, root, cache = await self._read_horizon(emitter, admin_role)
         start = max(0, min(first, settled + 1))
         known = await self._known_search(emitter, topics, cache) or Search(start, start - 1)
-        logs = [
-            ChainLog(
-                BlockNumber(block),
-                emitter or Address(known.emitters[position]),
-                words,
-                data,
-                TxHash(tx_hash),
-                index,
-            )
-            for position, (block, words, data, tx_hash, index) in enumerate(known.logs)
-        ]
+        logs = known.to_logs(emitter)
         skip_after = known.last + MAX_RANGE
         skip_until = head.number - MAX_RANGE
         if root is not None and root == known.storage_root and skip_after < skip_until:
@@ -198,14 +221,23 @@ class LogHistory:
         logs += await self._read(known.last + 1, head.number, emitter, topics)
         if emitter is not None and root is not None and root != await self._storage_root(emitter):
             root = None
-        stored = tuple((log.block, log.topics, log.data, bytes(log.tx_hash), log.log_index) for log in logs)
-        emitters = () if emitter else tuple(bytes(log.emitter) for log in logs)
-        search = self._searches[emitter, topics] = Search(
-            known.first, last, last_hash, stored, root, emitters
-        )
+        search = Search.of_logs(logs, emitter, known.first, last, last_hash, root)
+        self._searches[emitter, topics] = search
         if cache is not None:
             cache.save(self.chain, emitter, topics, search)
         return [log for log in logs if log.block >= first]
+
+    async def _read_horizon(self, emitter: Address | None, admin_role: bytes | None) -> _Horizon:
+        head = await self.chain.head()
+        # One request searches a young chain, such as a local one.
+        if self.cache is None or head.number <= MAX_RANGE:
+            return _Horizon(head, head.number - REORG_MARGIN_BLOCKS, None, None)
+        root = None
+        if emitter is not None and admin_role is not None:
+            root = await self._storage_root(emitter)
+            head = await self.chain.head()
+        settled = await estimate_span_start_block(self.chain, head, SETTLED_SPAN)
+        return _Horizon(head, settled, root, self.cache)
 
     async def _known_search(
         self, emitter: Address | None, topics: Topics, cache: LogCache | None

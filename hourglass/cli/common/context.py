@@ -9,10 +9,10 @@ import inspect
 import logging
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
-from dataclasses import fields, is_dataclass
+from dataclasses import dataclass, fields, is_dataclass
 from functools import cached_property, partial, wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Self, TypeVar
 
 import typer
 
@@ -253,21 +253,70 @@ def wrap_command(command: Any) -> Any:
 
     A parameter whose type is a dataclass is a group of options: each of its fields appears on the command line.
     """
-    own_parameters = list(inspect.signature(command, eval_str=True).parameters.values())
-    is_context = (
-        bool(own_parameters)
-        and isinstance(own_parameters[0].annotation, type)
-        and issubclass(own_parameters[0].annotation, Context)
-    )
-    kind: type[Context] | None = own_parameters.pop(0).annotation if is_context else None
-    groups: dict[str, Any] = {
-        each.name: each.annotation for each in own_parameters if is_dataclass(each.annotation)
-    }
+    declared = _DeclaredCommand.of(command)
 
-    async def work(given: dict[str, Any]) -> Any:
-        if kind is None:
-            return await command(**given)
-        options = {name: given.pop(name) for name in kind.options if name in given}
+    @wraps(command)
+    def run(**given: Any) -> Any:
+        from hourglass.cli.common.log_setup import ignore_lost_connections, set_up_lazy_logs
+
+        ignore_lost_connections()
+        if declared.kind is not None and issubclass(declared.kind, SafeContext):
+            # A command may log before it has a payer, and the default logger prints debug lines to stdout.
+            set_up_lazy_logs(logging.ERROR)
+        return asyncio.run(declared.call(given))
+
+    options = declared.list_options()
+    run.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]
+    run.__annotations__ = {parameter.name: parameter.annotation for parameter in options}
+    return run
+
+
+@dataclass(frozen=True, slots=True)
+class _DeclaredCommand:
+    """An async command, with what its signature declares."""
+
+    command: Any
+    kind: type[Context] | None
+    """The class of its first parameter, if that is a `Context`."""
+    parameters: Sequence[inspect.Parameter]
+    """Its other parameters."""
+    groups: Mapping[str, Any]
+    """The dataclass of each parameter that is a group of options, by the parameter's name."""
+
+    @classmethod
+    def of(cls, command: Any) -> Self:
+        parameters = list(inspect.signature(command, eval_str=True).parameters.values())
+        first = parameters[0].annotation if parameters else None
+        has_context = isinstance(first, type) and issubclass(first, Context)
+        kind = parameters.pop(0).annotation if has_context else None
+        groups = {
+            parameter.name: parameter.annotation
+            for parameter in parameters
+            if is_dataclass(parameter.annotation)
+        }
+        return cls(command, kind, parameters, groups)
+
+    def list_options(self) -> list[inspect.Parameter]:
+        """Return the parameters that Typer sees: the command's own, with each group expanded, then its context's."""
+        options = list[inspect.Parameter]()
+        for parameter in self.parameters:
+            if parameter.name in self.groups:
+                options += inspect.signature(parameter.annotation).parameters.values()
+            else:
+                options.append(parameter)
+        keyword_only = inspect.Parameter.KEYWORD_ONLY
+        if self.kind is not None:
+            options += [
+                inspect.Parameter(name, keyword_only, default=OPTION_DEFAULTS.get(name), annotation=option)
+                for name, option in self.kind.options.items()
+            ]
+        return [option.replace(kind=keyword_only) for option in options]
+
+    async def call(self, given: dict[str, Any]) -> Any:
+        """Run the command with the values that Typer has parsed. With `--safe`, run it as that Safe."""
+        if self.kind is None:
+            return await self.command(**given)
+        options = {name: given.pop(name) for name in self.kind.options if name in given}
         safe = options.pop("safe", None)
         folder = options.pop("safe_dir", None)
         if safe is None:
@@ -275,58 +324,29 @@ def wrap_command(command: Any) -> Any:
                 raise invalid_config_error(
                     "--safe-dir needs --safe. Without it, the command would send transactions."
                 )
-            return await in_context(options, given)
+            return await self._call_in_context(options, given)
         if options.get("key") is not None:
             raise invalid_config_error("--safe and --key both select the account: pass only one of them.")
         from hourglass.cli.common.safe_run import run_for_safe
 
         address = parse_address_argument(strip_chain_prefix(safe))
-        running = partial(in_context, options | {"safe": address}, given)
+        running = partial(self._call_in_context, options | {"safe": address}, given)
         return await run_for_safe(
             running, address, folder or DEFAULT_SAFE_FOLDER, options.get("output", Format.table)
         )
 
-    async def in_context(options: dict[str, Any], given: dict[str, Any]) -> Any:
-        assert kind is not None
+    async def _call_in_context(self, options: dict[str, Any], given: dict[str, Any]) -> Any:
+        assert self.kind is not None
         async with AsyncExitStack() as stack:
-            context = kind(stack, **options)
+            context = self.kind(stack, **options)
             # Commands take None for the source chain, and users may also name that chain by its ID.
             if given.get("on_chain") is not None and given["on_chain"] == context.network.chain.chain_id:
                 given = given | {"on_chain": None}
-            for name, group in groups.items():
-                given = given | {name: group(**{each.name: given[each.name] for each in fields(group)})}
+            for name, group in self.groups.items():
+                given = given | {name: group(**{option.name: given[option.name] for option in fields(group)})}
+            arguments = {parameter.name: given[parameter.name] for parameter in self.parameters}
             try:
-                return await command(context, **{each.name: given[each.name] for each in own_parameters})
+                return await self.command(context, **arguments)
             except Exception as error:
                 context.add_mined_calls(error)
                 raise
-
-    @wraps(command)
-    def run(**given: Any) -> Any:
-        from hourglass.cli.common.log_setup import ignore_lost_connections, set_up_lazy_logs
-
-        ignore_lost_connections()
-        if kind is not None and issubclass(kind, SafeContext):
-            # A command may log before it has a payer, and the default logger prints debug lines to stdout.
-            set_up_lazy_logs(logging.ERROR)
-        return asyncio.run(work(given))
-
-    own_options = [
-        option
-        for each in own_parameters
-        for option in (
-            inspect.signature(each.annotation).parameters.values() if each.name in groups else [each]
-        )
-    ]
-    shared = [
-        inspect.Parameter(
-            name, inspect.Parameter.KEYWORD_ONLY, default=OPTION_DEFAULTS.get(name), annotation=option
-        )
-        for name, option in (kind.options.items() if kind else ())
-    ]
-    keywords = [
-        parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in (*own_options, *shared)
-    ]
-    run.__signature__ = inspect.Signature(keywords)  # type: ignore[attr-defined]
-    run.__annotations__ = {parameter.name: parameter.annotation for parameter in keywords}
-    return run

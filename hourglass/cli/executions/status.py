@@ -155,7 +155,6 @@ async def status(
     get the executions that have changed since, oldest change first, up to --limit at a time and without gaps.
     """
     network = context.network
-    workflow = filters.workflow
     creator = filters.creator
     execution_text = argument_or_option(execution, execution_id)
     if execution_text is not None and filters != Filters():
@@ -165,16 +164,7 @@ async def status(
     if webhook is None and webhook_token_file is not None:
         raise typer.BadParameter("--webhook-token-file needs --webhook.")
     if check or webhook is not None:
-        if execution_text is not None or filters != Filters(workflow, creator=creator):
-            raise typer.BadParameter(
-                "--check and --webhook take no execution, and only the filters --workflow and --creator."
-            )
-        from hourglass.cli.executions.services import check_services, open_webhook
-
-        receiver = None if webhook is None else open_webhook(webhook, webhook_token_file)
-        await check_services(
-            context, workflow, creator, watch=watch or receiver is not None, webhook=receiver
-        )
+        await _check_services(context, execution_text, filters, watch, webhook, webhook_token_file)
     is_overview = execution_text is None and filters == Filters(limit=filters.limit, creator=creator)
     read_summary = _open_summary(context, creator) if is_overview and context.output is Format.table else None
     resolved_id = (
@@ -193,7 +183,7 @@ async def status(
 
         return NameReader(network)
 
-    def look() -> Awaitable[StatusSnapshot]:
+    def read_snapshot() -> Awaitable[StatusSnapshot]:
         return (
             _list_executions(network, context.output, filters, log, names)
             if resolved_id is None
@@ -202,12 +192,46 @@ async def status(
 
     # JSON has no title that could say where a search stopped.
     with one_reading() if context.output is Format.table else nullcontext():
-        first = await await_with_progress("Querying the chain", look())
+        first = await await_with_progress("Querying the chain", read_snapshot())
         if read_summary is not None:
             await await_with_progress("Checking the services", read_summary())
-    is_plain = context.output is Format.json or not (watch or first[1])
+    await _show_snapshots(context, first, read_snapshot, read_summary, watch=watch)
+
+
+async def _check_services(
+    context: Context,
+    execution: str | None,
+    filters: Filters,
+    watch: bool,
+    webhook: str | None,
+    token_file: Path | None,
+) -> None:
+    """Run `--check` or `--webhook`."""
+    if execution is not None or filters != Filters(filters.workflow, creator=filters.creator):
+        raise typer.BadParameter(
+            "--check and --webhook take no execution, and only the filters --workflow and --creator."
+        )
+    from hourglass.cli.executions.services import check_services, open_webhook
+
+    receiver = None if webhook is None else open_webhook(webhook, token_file)
+    await check_services(
+        context, filters.workflow, filters.creator, watch=watch or receiver is not None, webhook=receiver
+    )
+
+
+async def _show_snapshots(
+    context: Context,
+    first: StatusSnapshot,
+    fetch: Callable[[], Awaitable[StatusSnapshot]],
+    read_summary: Callable[[], Awaitable[str]] | None,
+    *,
+    watch: bool,
+) -> None:
+    """Show the first snapshot, and with `watch` the later ones. Exits with the code of the execution's last state."""
+    _, first_state, _ = first
+    is_plain = context.output is Format.json or not (watch or first_state)
     with nullcontext() if is_plain else _open_screen(watch) as draw:
-        async for title, current_state, rows in poll_with_backoff(look, first):
+        async for title, current_state, rows in poll_with_backoff(fetch, first):
             summary = "" if read_summary is None else await read_summary()
             if draw is None:
                 typer.echo(summary, nl=False)
@@ -251,21 +275,20 @@ async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> A
 
     Raises HourglassError if polling keeps failing for `WATCH_ERROR_TIMEOUT_S`.
     """
-    delay_s = WATCH_INTERVAL_S
-    failing_s = 0.0
     yield snapshot
+    from tenacity import AsyncRetrying, retry_if_exception_type, wait_exponential
+
+    retrying = AsyncRetrying(
+        retry=retry_if_exception_type(HourglassError),
+        wait=wait_exponential(multiplier=2 * WATCH_INTERVAL_S, max=MAX_BACKOFF_S),
+        stop=lambda state: WATCH_INTERVAL_S + state.idle_for >= WATCH_ERROR_TIMEOUT_S,
+        reraise=True,
+    )
     while True:
-        await asyncio.sleep(delay_s)
-        try:
-            snapshot = await fetch()
-        except HourglassError:
-            failing_s += delay_s
-            if failing_s >= WATCH_ERROR_TIMEOUT_S:
-                raise
-            delay_s = min(2 * delay_s, MAX_BACKOFF_S)
-            continue
-        delay_s = WATCH_INTERVAL_S
-        failing_s = 0.0
+        await asyncio.sleep(WATCH_INTERVAL_S)
+        async for attempt in retrying:
+            with attempt:
+                snapshot = await fetch()
         yield snapshot
 
 

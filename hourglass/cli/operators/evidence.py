@@ -1,5 +1,7 @@
 """`hourglass evidence`: verifies and submits evidence of offences, and manages slashes and operator commitments."""
 
+from collections.abc import Collection
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -87,42 +89,85 @@ async def slashes(
         await _veto(context, slashed, veto, yes)
     failed = await execute_due_slashes(stake_payer(context, slashed), slashed) if execute else []
     rejections = [{"step": rejection.step, "error": rejection.error} for rejection in failed]
-    found, now = await slashed.read()
-    fields: dict[str, Any] = {
+    listing = await _read_listing(slashed)
+    _show_listing(context, listing, rejections)
+    if rejections:
+        raise typer.Exit(Exit.FAILED)
+    if check:
+        await _require_nothing_pending(slashed, listing, ignored)
+    # A veto or an execution must succeed regardless, or a Safe would get no batch.
+    if slashed.unreadable and (check or not (veto or execute)):
+        raise typer.Exit(Exit.FAILED)
+
+
+@dataclass(frozen=True, slots=True)
+class _Listing:
+    """The output of `hourglass evidence slashes`."""
+
+    fields: dict[str, Any]
+    slashes: list[dict[str, Any]]
+    payouts: list[dict[str, Any]]
+    executed: list[dict[str, Any]]
+    changes: list[dict[str, Any]]
+    """The changes of slasher."""
+    first_block: int
+    """The block from which EigenLayer's record was searched."""
+
+
+async def _read_listing(slashed: SlashedSet) -> _Listing:
+    """Read the set's slashes. Raises ConfigError if there is nothing to list, and the slasher has no known terms."""
+    proposed, now = await slashed.read()
+    fields = {
         "slasher": str(slashed.exposure.slasher.address),
         "allocated stake": " ".join(exposure.describe() for exposure in slashed.exposures),
     }
-    rows = [slash_fields(slash, now) for slash in found]
+    rows = [slash_fields(slash, now) for slash in proposed]
     payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
     record = await slashed.record()
     executed = list(map(_executed_fields, record.slashes))
     changes = await _change_rows(slashed, record)
     if not (executed or changes or payouts or slashed.unreadable):
         slashed.require_terms()
+    return _Listing(fields, rows, payouts, executed, changes, record.first_block)
+
+
+def _show_listing(context: AccountContext, listing: _Listing, rejections: list[dict[str, Any]]) -> None:
     if context.output is Format.json:
-        fields |= {"executed": executed, "slasher changes": changes}
-        context.show_record(fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
-    else:
-        context.show_record(fields)
-        context.print_rows("Slashes" if rows else "There are no slashes." * (not executed), rows)
-        context.print_rows("Executed by EigenLayer in the last 30 days" * bool(executed), executed)
-        context.print_rows("Changes of slasher" * bool(changes), changes)
-        context.print_rows("Payouts: run with --execute once they are due" * bool(payouts), payouts)
-        context.print_rows("Rejected" * bool(rejections), rejections)
-    if rejections:
-        raise typer.Exit(Exit.FAILED)
-    if check:
-        changes = [row for row in changes if row["slasher"] not in ignored]
-        if any(row["state"] in ("pending", "due") for row in (*rows, *payouts, *changes)):
-            raise typer.Exit(Exit.PENDING)
-        await require_complete_view(slashed.chain, record.first_block)
-        if slashed.exposure.terms is None and not slashed.unreadable:
-            print_warning(
-                f"{slashed.exposure.slasher.address} can slash without a proposal that this command sees."
-            )
-            raise typer.Exit(Exit.FAILED)
-    # A veto or an execution must succeed regardless, or a Safe would get no batch.
-    if slashed.unreadable and (check or not (veto or execute)):
+        context.show_record(
+            {
+                **listing.fields,
+                "executed": listing.executed,
+                "slasher changes": listing.changes,
+                "slashes": listing.slashes,
+                "payouts": listing.payouts,
+                "rejected": rejections,
+            }
+        )
+        return
+    context.show_record(listing.fields)
+    if not listing.slashes and not listing.executed:
+        context.print_rows("There are no slashes.", [])
+    for title, rows in (
+        ("Slashes", listing.slashes),
+        ("Executed by EigenLayer in the last 30 days", listing.executed),
+        ("Changes of slasher", listing.changes),
+        ("Payouts: run with --execute once they are due", listing.payouts),
+        ("Rejected", rejections),
+    ):
+        if rows:
+            context.print_rows(title, rows)
+
+
+async def _require_nothing_pending(slashed: SlashedSet, listing: _Listing, ignored: Collection[str]) -> None:
+    """Exit as `--check` does if something is pending, or if something could be pending unseen."""
+    changes = [row for row in listing.changes if row["slasher"] not in ignored]
+    if any(row["state"] in ("pending", "due") for row in (*listing.slashes, *listing.payouts, *changes)):
+        raise typer.Exit(Exit.PENDING)
+    await require_complete_view(slashed.chain, listing.first_block)
+    if slashed.exposure.terms is None and not slashed.unreadable:
+        print_warning(
+            f"{slashed.exposure.slasher.address} can slash without a proposal that this command sees."
+        )
         raise typer.Exit(Exit.FAILED)
 
 
@@ -156,13 +201,13 @@ def _executed_fields(slash: ExecutedSlash) -> dict[str, Any]:
 
 
 async def _veto(context: AccountContext, slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
-    found, now = await slashed.read()
+    proposed, now = await slashed.read()
     wanted = {text.lower() for text in identifiers}
-    if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in found}):
+    if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in proposed}):
         raise invalid_config_error(
             f"Operator set {slashed.key} has no slash {unknown[0]}: omit --veto to list them."
         )
-    chosen = [slash for slash in found if "0x" + slash.id.hex() in wanted]
+    chosen = [slash for slash in proposed if "0x" + slash.id.hex() in wanted]
     await veto_slashes(stake_payer(context, slashed), slashed, chosen, now, partial(require_consent, yes=yes))
 
 

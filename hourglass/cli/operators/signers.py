@@ -1,5 +1,6 @@
 """`hourglass evidence signers`: list a certificate's signers, and rule on a false result."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -13,6 +14,7 @@ from hourglass.avs.slashing.offences import Kind, rule_of
 from hourglass.avs.slashing.rulings import is_founded
 from hourglass.avs.slashing.signed_values import CertificateSearch, Findings, Signable, SignedValue
 from hourglass.avs.slashing.slashed_set import slash_state
+from hourglass.avs.slashing.slasher import Slash
 from hourglass.avs.slashing.tick_evidence import find_tick_block, with_orphaned_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
@@ -125,49 +127,82 @@ async def signers(
     signed = _select(
         await _search_submission(search, chain, submission, address, value), submission, message_hash
     )
-    if orphaned_block is not None:
-        cited = await _read_cited_block(source, "--orphaned-block", orphaned_block)
-        child = (
-            await _read_cited_block(source, "--orphaned-child", orphaned_child) if orphaned_child else None
-        )
-        signed = await with_orphaned_block(source, signed, cited, child)
-    elif orphaned_child is not None:
-        raise invalid_config_error("--orphaned-child needs its parent: also pass --orphaned-block.")
-    claim = signed.claim
-    table = signed.table
-    slashed = await connect_slashed_set(context, claim.operator_set)
+    signed = await _cite_orphaned_block(source, signed, orphaned_block, orphaned_child)
+    slashed = await connect_slashed_set(context, signed.claim.operator_set)
     await slashed.require_current_powers()
-    citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
     if accuse:
-        to_feed = f" to feed {address}" if address else ""
-        if transaction := claim.transaction or try_decode_word(submission):
-            citation += f" in transaction 0x{transaction.hex()} on chain {chain.chain_id}{to_feed}"
+        citation = _build_citation(signed.claim, submission, chain.chain_id, address)
         accusation = Accusation.prepare(slashed, signed, citation)
         await accusation.submit(stake_payer(context, slashed), partial(require_consent, yes=yes))
     slashes, now = await slashed.read()
     founded = [slash for slash in slashes if is_founded(slash, signed, slashed.exposure)]
-    rulings = {slash.operator: slash for slash in founded}
-    others = [s for s in slashes if s.is_pending(now) and not s.is_proven and s not in founded]
-    fields = {
+    others = [
+        slash for slash in slashes if slash.is_pending(now) and not slash.is_proven and slash not in founded
+    ]
+    fields = await _certificate_fields(source, signed, identity)
+    _show(context, fields, _signer_rows(signed, founded, now), [slash_fields(slash, now) for slash in others])
+    if any(signed.claim.message_hash.hex() in slash.description.lower() for slash in others):
+        raise typer.Exit(Exit.FAILED)
+
+
+async def _cite_orphaned_block(
+    source: EvmChain, signed: SignedValue, block: str | None, child: str | None
+) -> SignedValue:
+    """Apply `--orphaned-block` and `--orphaned-child` to the value. Raises ConfigError."""
+    if block is None:
+        if child is not None:
+            raise invalid_config_error("--orphaned-child needs its parent: also pass --orphaned-block.")
+        return signed
+    cited = await _read_cited_block(source, "--orphaned-block", block)
+    cited_child = await _read_cited_block(source, "--orphaned-child", child) if child else None
+    return await with_orphaned_block(source, signed, cited, cited_child)
+
+
+def _build_citation(claim: Signable, submission: str, chain_id: int, feed: Address | None) -> str:
+    """Return the text of a ruling, from which the vetoer finds the certificate."""
+    citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
+    transaction = claim.transaction or try_decode_word(submission)
+    if not transaction:
+        return citation
+    to_feed = f" to feed {feed}" if feed else ""
+    return f"{citation} in transaction 0x{transaction.hex()} on chain {chain_id}{to_feed}"
+
+
+async def _certificate_fields(
+    source: EvmChain, signed: SignedValue, identity: FeedIdentity | None
+) -> dict[str, Any]:
+    claim = signed.claim
+    return {
         "kind": claim.kind.value,
         "vouches that": rule_of(claim.kind).vouches,
         **await _value_fields(source, claim, identity),
         "message hash": "0x" + claim.message_hash.hex(),
         "operator set": str(claim.operator_set),
-        "table": format_timestamp(table.reference_timestamp),
+        "table": format_timestamp(signed.table.reference_timestamp),
         "slashable if false": not signed.excuse,
         **({"reason": signed.excuse} if signed.excuse else {}),
     }
-    rows = [
+
+
+def _signer_rows(signed: SignedValue, founded: Sequence[Slash], now: int) -> list[dict[str, Any]]:
+    rulings = {slash.operator: slash for slash in founded}
+    return [
         {
             "operator": str(operator),
-            "stake": str(table.operator(operator).weights[0]),
+            "stake": str(signed.table.operator(operator).weights[0]),
             "ruling": slash_state(rulings[operator], now) if operator in rulings else "none",
             "id": "0x" + signed.ruling_id(operator).hex(),
         }
         for operator in signed.signers
     ]
-    unsupported = [slash_fields(slash, now) for slash in others]
+
+
+def _show(
+    context: AccountContext,
+    fields: dict[str, Any],
+    rows: list[dict[str, Any]],
+    unsupported: list[dict[str, Any]],
+) -> None:
     if context.output is Format.json:
         context.show_record(fields | {"signers": rows, "unsupported rulings": unsupported})
     else:
@@ -175,8 +210,6 @@ async def signers(
         context.print_rows("Signers", rows)
         if unsupported:
             context.print_rows("Pending rulings that this certificate does not support", unsupported)
-    if any(claim.message_hash.hex() in slash.description.lower() for slash in others):
-        raise typer.Exit(Exit.FAILED)
 
 
 async def _value_fields(source: EvmChain, claim: Signable, feed: FeedIdentity | None) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 import typer
 
@@ -13,12 +14,14 @@ from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.services.events.facts import Delivery
 from hourglass.extensions.services.rules.events import name_event
+from hourglass.operations.payer import Payer
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.services.dismissing import (
     OPEN_CALL_ADVICE,
     UNREAD_ADVICE,
     Dismissal,
+    DismissalPlan,
     EventName,
     dismiss,
     plan_for_events,
@@ -58,16 +61,7 @@ async def dismiss_events(
     yes: bool,
 ) -> None:
     """Show what the events have done, dismiss them once the user agrees, and print a row for each."""
-    names = list(map(parse_event, events))
-    if execution is not None and not (workflow or names or lost):
-        execution_id = await resolve_and_show(execution, context.network.chain)
-        plan = await plan_for_execution(payer := await context.payer(), execution_id)
-    elif execution is None and workflow and (names or lost):
-        plan = await plan_for_events(payer := await context.payer(), workflow, names, lost)
-    else:
-        raise invalid_config_error(
-            "--dismiss needs either an execution's ID, or --workflow with --event or --lost."
-        )
+    payer, plan = await _plan(context, execution, workflow, list(map(parse_event, events)), lost=lost)
     for gap in plan.gaps:
         print_warning(gap)
     for objection in plan.spared:
@@ -78,31 +72,51 @@ async def dismiss_events(
         context.print_rows(f"{plan.workflow} has no lost event that can be dismissed.", [])
         raise typer.Exit(Exit.FAILED if is_partial else Exit.FINE)
     labels = CallNames.of_project(payer.chain.chain_id)
-    for line in (line for dismissal in plan.dismissals for line in describe_dismissal(dismissal, labels)):
-        print_note(sanitize_for_terminal(line))
-    if any(dismissal.can_still_act for dismissal in plan.dismissals):
-        print_warning(CANNOT_STOP)
-    count = len(plan.dismissals)
-    require_consent("Dismiss this event?" if count == 1 else f"Dismiss these {count:,} events?", yes)
+    _require_agreement(plan.dismissals, labels, yes=yes)
     dismissals = await dismiss(payer, plan)
     is_confirmed = _report_outcome(plan.dismissals, dismissals)
-    rows = [
-        {
-            "transaction": f"0x{each.event.transaction_hash.hex()}",
-            "log index": each.event.log_index,
-            "acted": "; ".join(
-                (
-                    *(_describe(delivery, labels) for delivery in each.acted),
-                    *(f"possibly {effect}" for effect in each.history.indirect_effects),
-                )
-            ),
-            "can still act": "; ".join(_describe(delivery, labels) for delivery in each.can_still_act),
-        }
-        for each in dismissals
-    ]
+    rows = [_dismissal_fields(dismissal, labels) for dismissal in dismissals]
     context.print_rows(f"Dismissed events of {plan.workflow}", rows)
     if is_partial or not is_confirmed:
         raise typer.Exit(Exit.FAILED)
+
+
+async def _plan(
+    context: Context, execution: str | None, workflow: str | None, names: Sequence[EventName], *, lost: bool
+) -> tuple[Payer, DismissalPlan]:
+    """Plan the dismissal of the events that the options select. Raises ConfigError for any other combination."""
+    if execution is not None and not (workflow or names or lost):
+        execution_id = await resolve_and_show(execution, context.network.chain)
+        payer = await context.payer()
+        return payer, await plan_for_execution(payer, execution_id)
+    if execution is None and workflow and (names or lost):
+        payer = await context.payer()
+        return payer, await plan_for_events(payer, workflow, names, lost)
+    raise invalid_config_error(
+        "--dismiss needs either an execution's ID, or --workflow with --event or --lost."
+    )
+
+
+def _require_agreement(dismissals: Sequence[Dismissal], labels: Names, *, yes: bool) -> None:
+    """Show what each event has done and can still do, and prompt for consent."""
+    for dismissal in dismissals:
+        for line in describe_dismissal(dismissal, labels):
+            print_note(sanitize_for_terminal(line))
+    if any(dismissal.can_still_act for dismissal in dismissals):
+        print_warning(CANNOT_STOP)
+    count = len(dismissals)
+    require_consent("Dismiss this event?" if count == 1 else f"Dismiss these {count:,} events?", yes)
+
+
+def _dismissal_fields(dismissal: Dismissal, labels: Names) -> dict[str, Any]:
+    acted = [_describe(delivery, labels) for delivery in dismissal.acted]
+    acted += [f"possibly {effect}" for effect in dismissal.history.indirect_effects]
+    return {
+        "transaction": f"0x{dismissal.event.transaction_hash.hex()}",
+        "log index": dismissal.event.log_index,
+        "acted": "; ".join(acted),
+        "can still act": "; ".join(_describe(delivery, labels) for delivery in dismissal.can_still_act),
+    }
 
 
 def _report_outcome(planned: Sequence[Dismissal], dismissals: Sequence[Dismissal]) -> bool:
@@ -154,4 +168,5 @@ def _describe(delivery: Delivery, names: Names) -> str:
         if holds_calls(result)
         else f"a result for {delivery.consumer}"
     )
-    return f"{work} (phase {delivery.name!r}, chain {delivery.chain_id}{', owed' * is_owed(result)})"
+    owed = ", owed" if is_owed(result) else ""
+    return f"{work} (phase {delivery.name!r}, chain {delivery.chain_id}{owed})"

@@ -2,7 +2,7 @@
 
 import sys
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -435,6 +435,18 @@ def _costs_as_json(costs: Costs) -> dict[str, Any]:
 
 def print_review(report: WorkflowReview) -> None:
     """Print a review as a table of findings by phase, followed by the costs and a summary."""
+    out.print(_build_findings_table(report))
+    for lines_to_paste in filter(None, (finding.text.partition(":\n")[2] for finding in report.findings)):
+        out.print(Text(lines_to_paste), soft_wrap=True)
+    for struct in report.structs:
+        out.print(Text(struct), soft_wrap=True)
+    _print_money(report)
+    if report.rules is not None:
+        _print_missing_protections(report.rules)
+    out.print(_summarize(report))
+
+
+def _build_findings_table(report: WorkflowReview) -> Table:
     table = Table(
         title=Text(f"Workflow {report.name}"), title_justify="left", header_style="bold", show_lines=True
     )
@@ -448,38 +460,43 @@ def print_review(report: WorkflowReview) -> None:
     if overall:
         table.add_row("", parse_markup("\n".join(overall)))
     for index, phase in enumerate(report.definition.phases if report.definition else ()):
-        lines = _finding_lines(findings, index, names)
-        if report.network_review is not None:
-            lines.append(
-                f"[dim]≈ {report.network_review.submission_gas[index]:,} gas to submit its result[/dim]"
-            )
-            if phase.is_stream and (phase.consumer or phase.remote_consumers):
-                work = "send its calls" if sends_calls(phase) else "update its feeds"
-                lines.append(
-                    f"[dim]Aggregators {work} if a gas deposit covers them: see `hourglass gas`[/dim]"
-                )
-            elif phase.consumer is not None:
-                consumer_gas = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
-                lines.append(
-                    f"[dim]≈ {report.network_review.delivery_gas:,} gas to deliver it, and {consumer_gas}[/dim]"
-                )
+        lines = [*_finding_lines(findings, index, names), *_gas_lines(report, index, phase)]
+        lines = lines or [f"{MARKS['fine']} The contract would accept it."]
+        lines += _result_lines(report, index, phase)
         name = f"{index}  {escape(phase.name)}\n[dim]{phase.phase_type.name}[/dim]"
         if phase.hash_only:
             name += f"\n[dim]{HASH_ONLY}[/dim]"
-        cell = "\n".join(lines) or f"{MARKS['fine']} The contract would accept it."
-        tolerance = report.tolerances.get(index)
-        # ANY_STAKE is already reported as a warning
-        if tolerance is not None and tolerance.moved_by is not ManipulationMethod.ANY_STAKE:
-            cell += f"\n{escape(tolerance.text)} {describe_halting(tolerance)}"
-        if (solidity := report.solidity_type(index)) is not None:
-            data = "each value" if PLANS[phase.phase_type].ticks else "its result"
-            cell += f"\nA contract reads {data} with {escape(f'abi.decode(data, ({solidity}))')}."
-        table.add_row(parse_markup(name), parse_markup(cell))
-    out.print(table)
-    for lines_to_paste in filter(None, (finding.text.partition(":\n")[2] for finding in report.findings)):
-        out.print(Text(lines_to_paste), soft_wrap=True)
-    for struct in report.structs:
-        out.print(Text(struct), soft_wrap=True)
+        table.add_row(parse_markup(name), parse_markup("\n".join(lines)))
+    return table
+
+
+def _gas_lines(report: WorkflowReview, index: int, phase: PhaseDefinition) -> Iterator[str]:
+    """Yield the gas of a phase's submission and delivery, as markup. Only a review on a network knows them."""
+    review = report.network_review
+    if review is None:
+        return
+    yield f"[dim]≈ {review.submission_gas[index]:,} gas to submit its result[/dim]"
+    if phase.is_stream and (phase.consumer or phase.remote_consumers):
+        work = "send its calls" if sends_calls(phase) else "update its feeds"
+        yield f"[dim]Aggregators {work} if a gas deposit covers them: see `hourglass gas`[/dim]"
+    elif phase.consumer is not None:
+        consumer_gas = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
+        yield f"[dim]≈ {review.delivery_gas:,} gas to deliver it, and {consumer_gas}[/dim]"
+
+
+def _result_lines(report: WorkflowReview, index: int, phase: PhaseDefinition) -> Iterator[str]:
+    """Yield who can move a phase's result, and how a contract decodes it, as markup."""
+    tolerance = report.tolerances.get(index)
+    # ANY_STAKE is already reported as a warning
+    if tolerance is not None and tolerance.moved_by is not ManipulationMethod.ANY_STAKE:
+        yield f"{escape(tolerance.text)} {describe_halting(tolerance)}"
+    if (solidity := report.solidity_type(index)) is not None:
+        data = "each value" if PLANS[phase.phase_type].ticks else "its result"
+        yield f"A contract reads {data} with {escape(f'abi.decode(data, ({solidity}))')}."
+
+
+def _print_money(report: WorkflowReview) -> None:
+    """Print the costs of an execution and of a month, and the funding."""
     if report.network_review is not None:
         _print_costs(report.network_review.costs)
     elif report.definition is not None:
@@ -491,14 +508,18 @@ def print_review(report: WorkflowReview) -> None:
             out.print("The following amounts assume the default fees of an AVS.", style="dim")
         for line in report.funding.lines():
             out.print(line)
-    if report.rules is not None:
-        _print_missing_protections(report.rules)
+
+
+def _summarize(report: WorkflowReview) -> str:
     errors = report.count("error")
     warnings = report.count("warning")
-    own = (each for each in report.findings if each.severity is Severity.WARNING and each.phase is not None)
-    counts = Counter(replace(each, phase=None) for each in own).values()
-    shared = "".join(f" One warning counts for {count} phases." for count in counts if count > 1)
-    out.print(f"{format_count(errors, 'error')}, {format_count(warnings, 'warning')}.{shared}")
+    counts = Counter(
+        replace(finding, phase=None)
+        for finding in report.findings
+        if finding.severity is Severity.WARNING and finding.phase is not None
+    )
+    shared = "".join(f" One warning counts for {count} phases." for count in counts.values() if count > 1)
+    return f"{format_count(errors, 'error')}, {format_count(warnings, 'warning')}.{shared}"
 
 
 def _print_missing_protections(rules: Rules) -> None:

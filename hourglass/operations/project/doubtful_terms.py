@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher, get_close_matches
 from itertools import chain
+from typing import NamedTuple
 
 from hourglass.common.keccak import keccak
 from hourglass.operations.project.allowed_calls import (
@@ -97,9 +98,19 @@ def _explain_hash(text: str) -> str:
     )
 
 
-def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> str:
-    """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
-    ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
+class _TargetFunctions(NamedTuple):
+    """What the project's ABIs say about a call's target."""
+
+    views: dict[str, bool]
+    """Whether each known function is a view, by signature."""
+    is_complete: bool
+    """True if an ABI would list the called function if the target had it."""
+    may_be_declared: bool
+    """True if a declaration with unknown parameter types has the called function's name and number of parameters."""
+
+
+def _survey_target(target: str, signature: str, project: ResolvedProject, section: str) -> _TargetFunctions:
+    """Merge the ABIs that the project has for the target of a call with this signature."""
     listed = parse_function_signature(signature).declaration
     views = dict[str, bool]()
     is_complete = False
@@ -120,6 +131,13 @@ def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> s
                 may_be_declared |= function.name == listed.name and len(function.inputs) == len(listed.inputs)
             else:
                 views.setdefault(function.signature, function.is_view)
+    return _TargetFunctions(views, is_complete, may_be_declared)
+
+
+def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> str:
+    """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
+    ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
+    views, is_complete, may_be_declared = _survey_target(target, signature, project, section)
     if views.get(signature):
         return f"lists the view function {signature}, whose call changes nothing: list the function that acts"
     acting = {name for name, is_view in views.items() if not is_view}
@@ -129,10 +147,9 @@ def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> s
     if signature in views or not (is_complete or (is_doubtful and not may_be_declared)):
         return ""
     hint = " or ".join(similar or get_close_matches(signature, acting, 1))
+    question = f"Did you mean {hint}? " if hint else ""
     advice = "If the contract has this function, declare it in the `abi` of a `contract()`"
-    return (
-        f"lists {signature}, which no known ABI of {target} has. {hint and f'Did you mean {hint}? '}{advice}"
-    )
+    return f"lists {signature}, which no known ABI of {target} has. {question}{advice}"
 
 
 def _is_slip(listed: str, known: str) -> bool:
