@@ -121,7 +121,8 @@ class EventDispatcher:
                 for follower in self.subscribers:
                     self._dispatch(follower, event)
                 if (self._needs_resync or self._failed) and clock() >= self._next_resync_at:
-                    self._needs_resync, self._next_resync_at = False, clock() + MIN_RESYNC_INTERVAL_S
+                    self._needs_resync = False
+                    self._next_resync_at = clock() + MIN_RESYNC_INTERVAL_S
                     return
 
     def _dispatch(self, follower: EventSubscriber, event: Any) -> None:

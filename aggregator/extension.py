@@ -50,6 +50,7 @@ class NodeCore:
     """
     order: SendingOrder
     turns: LeaderRotation
+    """The leader rotation."""
     edges: SessionDependencies
     """The bus, signature verification and other I/O dependencies."""
     reports: ReportSignatures

@@ -27,8 +27,10 @@ Averaging over several attempts prevents a single missed signature from raising 
 """
 ABSENCE_LIFE_S = 600
 """Seconds after an operator's latest missed phase for which its absences count. Alerts on them wait five minutes."""
-MAX_WORKFLOW_LABELS, MAX_OPERATOR_LABELS = 32, 256
-"""Maximum numbers of workflows and operators that the stream metrics name."""
+MAX_WORKFLOW_LABELS = 32
+"""Maximum number of workflows that the stream metrics name."""
+MAX_OPERATOR_LABELS = 256
+"""Maximum number of operators that the stream metrics name."""
 
 COMMON = CommonMetrics.for_node("aggregator")
 

@@ -337,6 +337,7 @@ class AggregatorNode(NodeParts):
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     streams_port: int | None = field(default=None, init=False)
+    """The port of `public_streams`, while it is served."""
 
     @property
     def report(self) -> NodeReport:

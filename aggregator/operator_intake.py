@@ -55,6 +55,7 @@ class OperatorIntake:
     Invalid addresses share the key `OTHERS`. So do new addresses once `MAX_TRACKED_OPERATORS` is reached.
     """
     _period_bytes: Counter[str] = field(default_factory=Counter)
+    """The bytes charged to each operator in the current period."""
     _period_ends_at: float = 0.0
     _ignored_until: dict[str, float] = field(default_factory=dict)
 

@@ -1,4 +1,7 @@
-"""Repeats a chain read that a job cannot proceed without."""
+"""Repeats a chain read that a job cannot proceed without.
+
+The loop does not use `tenacity`, because every phase's reads pass through it, and nearly all succeed at once.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -6,16 +9,16 @@ from typing import TypeVar
 
 import structlog
 
-from aggregator.work.retries import (
-    backoff_s,
-)
+from hourglass.common.backoff import backoff_s
 from hourglass.errors import ChainError
 
 INITIAL_READ_BACKOFF_S = 0.1
 """Seconds before a failed read is first repeated."""
 MAX_READ_BACKOFF_S = 5.0
 """Maximum seconds between two tries of a read."""
+
 T = TypeVar("T")
+
 log = structlog.get_logger(__name__)
 
 
@@ -31,7 +34,8 @@ async def retry_forever(read: Callable[[], Awaitable[T]], **log_fields: object) 
         except ChainError as error:
             failures += 1
             # Do not log the first failure: one endpoint can report an event before another has its block.
-            if failures > 1 == failures.bit_count():
+            is_power_of_two = failures.bit_count() == 1
+            if failures > 1 and is_power_of_two:
                 log.warning(
                     "waiting for the chain",
                     reason=error.reason.code,

@@ -21,6 +21,7 @@ from hourglass.certificate.certification import AnyCertificate, AnyTable, BadSig
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import Tally, TallyOutcome, exclude_faulty_signers
+from hourglass.common.backoff import Backoff
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, PointError
 from hourglass.reasons import Reason, reason_by_code
@@ -172,13 +173,13 @@ class ReportSignatures:
     async def _collect_signatures(self, collection: _SignatureCollection) -> CertifiedReport:
         """Repeat the request with exponential backoff until a quorum's signatures form a valid certificate."""
         clock = asyncio.get_running_loop().time
-        backoff_factor = 1
+        solicit_s = self.pace().solicit_s
+        backoff = Backoff(solicit_s, MAX_BACKOFF_FACTOR * solicit_s)
         next_request_at = 0.0
         while True:
             if clock() >= next_request_at:
                 await self._publish_request(collection)
-                next_request_at = clock() + backoff_factor * self.pace().solicit_s
-                backoff_factor = min(2 * backoff_factor, MAX_BACKOFF_FACTOR)
+                next_request_at = clock() + backoff.next_delay_s()
             if (
                 collection.tally.quorum_digest() is not None
                 and (certified := await self._certify(collection)) is not None
@@ -228,6 +229,7 @@ class ReportSignatures:
 
 
 async def _wait_for_wakeup(wakeup: asyncio.Event, timeout_s: float) -> None:
+    """Wait until the event is set or the timeout expires, then clear the event."""
     try:
         async with asyncio.timeout(max(0.0, timeout_s)):
             await wakeup.wait()

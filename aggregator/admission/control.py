@@ -39,8 +39,10 @@ EXTRA_WINDOWS = 8
 """The places beyond the window are this many windows, divided by the number of owners, and at least one window."""
 BUSY_LAG_S = TARGET_S / 8
 """The event loop's lag from which this node is the limit. A round trip passes the loop about eight times."""
-NOTICE_S, RECENTLY_SHED_S = 5.0, 15.0
-"""The wait from which work is reported, and the time for which shed work is. Shorter waits are normal in a burst."""
+NOTICE_S = 5.0
+"""Seconds of waiting from which work is reported. Shorter waits are normal in a burst."""
+RECENTLY_SHED_S = 15.0
+"""Seconds for which shed work is reported."""
 RECENT_SAMPLES = 32
 """The number of periods and of round trips from which the limiting node is found."""
 

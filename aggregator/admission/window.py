@@ -16,8 +16,10 @@ SEVERE_S = 2 * TARGET_S
 MIN_LIMIT = 4
 INITIAL_LIMIT = 16
 """The limit on new work before any queue is seen. Work cannot be withdrawn once operators have its request."""
-MIN_FACTOR, MAX_FACTOR = 0.25, 2.0
-"""The bounds on one period's change of the limit."""
+MIN_FACTOR = 0.25
+"""The least factor by which one period multiplies the limit."""
+MAX_FACTOR = 2.0
+"""The greatest factor by which one period multiplies the limit."""
 CALM_S = 10.0
 """Seconds without a queue or waiting work after which an overload is over."""
 USUAL_DELAY_STEP_S = TARGET_S / 4

@@ -33,8 +33,10 @@ KEEPALIVE_INTERVAL_S = 15.0
 """Idle time after which a keepalive comment is sent to detect closed connections."""
 STALL_TIMEOUT_S = 10.0
 """The time after which a subscriber that accepts no data is disconnected."""
-RETRY_MS, BUSY_RETRY_MS = 1_000, 5_000
-"""The time after which an `EventSource` reconnects: normally, and if all places were taken."""
+RETRY_MS = 1_000
+"""Milliseconds after which an `EventSource` normally reconnects."""
+BUSY_RETRY_MS = 5_000
+"""Milliseconds after which an `EventSource` reconnects if all places were taken."""
 CACHE_LATEST = "public, max-age=0, s-maxage=1"
 CACHE_PAST = "public, max-age=3600, immutable"
 BY_ID = "/streams/{workflow:0x[0-9a-fA-F]{64}}"
@@ -135,6 +137,7 @@ class StreamRoutes:
     is_public: bool = False
     """If true, shared caches may store the responses."""
     subscribers: set[object] = field(default_factory=set)
+    """The connections that receive events."""
 
     def handlers(self) -> list[tuple[str, RequestHandler]]:
         """Return the routes as pairs of path and handler."""

@@ -22,8 +22,10 @@ from hourglass.errors import ChainError
 from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
-MISS_INTERVAL_S, MISS_BURST = 60.0, 10
-"""Limits the lookups that read the chain and yield no table, because the node pays for its RPC requests."""
+MISS_INTERVAL_S = 60.0
+"""Average seconds between lookups that read the chain and yield no table. The node pays for its RPC requests."""
+MISS_BURST = 10
+"""The number of such lookups that may come at once."""
 RESERVED_SETS = 8
 """Sets with a lower number have their own limit even before they are known to have a table."""
 MAX_WAITING = 8

@@ -27,6 +27,7 @@ class Certifier:
     _certifying: Digest | None = None
     _failed_aggregate: tuple[Digest, int] | None = None
     _invalid_signers: set[Address] = field(default_factory=set)
+    """Operators that have already sent an invalid signature for this slot."""
 
     @property
     def is_certifying(self) -> bool:

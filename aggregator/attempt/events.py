@@ -187,6 +187,7 @@ class PublishStreamValue:
 
     decision: "Decision"
     tree: KeyedTree | None = None
+    """The values behind the certified root, if the stream is keyed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,10 @@ from messages.types import Attestation, Observation, Refusal
 
 UNSUBMITTABLE = frozenset({Reason.CERTIFICATE_REJECTED, Reason.TOO_MUCH_GAS})
 """The errors of a submission that another attempt's result would meet too."""
-MIN_FRESH_S, FRESH_REQUESTS = 60.0, 4
-"""An answer still describes its operator if it is at most this old, or followed one of this many last requests."""
+MIN_FRESH_S = 60.0
+"""The age in seconds up to which an answer always describes its operator."""
+FRESH_REQUESTS = 4
+"""An older answer still describes its operator if it followed one of this many last requests."""
 
 
 @dataclass(slots=True)

@@ -19,6 +19,7 @@ class ProblemRecord:
     reason: Reason
     detail: str
     at: float
+    """Unix time of the latest occurrence."""
 
 
 @dataclass(slots=True)

@@ -36,8 +36,10 @@ GRACE_TURN_DIVISOR = 4
 
 A longer wait could make a backup aggregator take over while the leader is still waiting for late signatures.
 """
-KEY_GRACE_DIVISOR, MAX_KEY_GRACE_S = 3, 1.0
-"""Without a tolerance, a keyed tick waits for its keys' quorums for at most 1/3 of its duration, and at most 1 s.
+KEY_GRACE_DIVISOR = 3
+"""Without a tolerance, a keyed tick waits for its keys' quorums for at most 1/3 of its duration."""
+MAX_KEY_GRACE_S = 1.0
+"""Maximum seconds of that wait.
 
 Together with `gather_s`, the wait must stay below `fallback_hold_s`, after which agents sign a backup's proposal.
 """
@@ -104,12 +106,14 @@ class SlotTimers:
     _requested_at: float | None = None
     """Time of the oldest request that has had no response yet."""
     _response_latency_s: float = 0.0
+    """Latency of the first response to the latest request."""
     _first_request_at: float = float("inf")
     _last_request_at: float | None = None
     """Time of the latest request, or None if the next request must not be delayed."""
     _peak_open_ticks: int = 0
     """The size of the largest burst of ticks that this slot has seen."""
     _result_backoff: int = 1
+    """Backoff multiplier for the next request for results."""
     _condition_backoff: float = float("inf")
     """Backoff multiplier for condition polling. It is reset to 1 when an event may have satisfied the condition."""
 

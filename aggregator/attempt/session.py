@@ -62,8 +62,9 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.tick_gate import TickGate
 from aggregator.attempt.ticks import TickResponses, TickTracker, summarize_responses
 from aggregator.timing import DAY_S, TimingConfig
-from aggregator.work.retries import backoff_s, min_backoff_s
+from aggregator.work.retries import min_backoff_s
 from hourglass.certificate.slots import ContractKind, tick_of
+from hourglass.common.backoff import backoff_s
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import preceding_aggregators
 from hourglass.workflow.execution.miss_causes import MissCause

@@ -39,6 +39,7 @@ class AttemptContext:
     slot: ObservationSlot
     started: PhaseStarted
     started_at: ChainTime
+    """The chain time at which the attempt opened."""
     phase: PhaseDefinition
     payload: bytes
     dependency_results: tuple[tuple[PhaseIndex, bytes | None], ...]

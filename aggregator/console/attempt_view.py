@@ -24,6 +24,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.streams.decimals import decimals_of
 
 MAX_NAMES = 12
+"""Maximum number of operators named in one sentence."""
 MAX_FULL_VALUE_CHARS = 400
 """Maximum characters of a value shown in full. For longer values, only the part around a difference is shown."""
 DIFF_CONTEXT_CHARS = 100

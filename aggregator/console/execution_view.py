@@ -82,8 +82,11 @@ class PhaseSection:
     result: DecodedResult | None = None
     bars: tuple[Bar, ...] = ()
     deadline: ChainTime | None = None
+    """The deadline, while the phase is waiting for a result."""
     start_failure: Reason | None = None
+    """The reason why the phase could not start, if it failed to."""
     notes: tuple[DeliveryNote, ...] = ()
+    """The deliveries of the phase's result or values."""
     has_failed: bool = False
     """True if the phase itself failed or timed out, whatever became of its deliveries."""
     approvals: tuple[str, ...] = ()

@@ -86,8 +86,10 @@ PHASES = {
     PhaseStatus.INTERRUPTED: DisplayState(Icon.STOPPED, "Interrupted"),
 }
 WATCHING = DisplayState(Icon.RUNNING, "Watching")
-ALARM, IDLE = DisplayState(Icon.DONE, "Alarm"), DisplayState(Icon.STOPPED, "Idle")
-"""The display states of a stream with `until` that ended at an alarm, and of one that ended without."""
+ALARM = DisplayState(Icon.DONE, "Alarm")
+"""The display state of a stream with `until` that ended at an alarm."""
+IDLE = DisplayState(Icon.STOPPED, "Idle")
+"""The display state of a stream with `until` that ended without an alarm."""
 EXECUTIONS = {
     ExecutionStatus.NONE: DisplayState(Icon.WAITING, "Unknown"),
     ExecutionStatus.RUNNING: DisplayState(Icon.RUNNING, "Running"),

@@ -34,8 +34,10 @@ END_EVENT_ICONS: dict[type[Any], Icon] = {
     PhaseFailed: Icon.FAILED,
     PhaseSkipped: Icon.STOPPED,
 }
-NODE_WIDTH, NODE_HEIGHT = 196, 50
-"""Size of a graph node in pixels."""
+NODE_WIDTH = 196
+"""Width of a graph node in pixels."""
+NODE_HEIGHT = 50
+"""Height of a graph node in pixels."""
 MARGIN = 6
 """Padding around the graph in pixels, for outlines and arrows."""
 LAYOUT_CACHE_SIZE = 32

@@ -32,6 +32,7 @@ ASSET_CONTENT_TYPES = {
     "theme.js": "text/javascript",
     "icon.svg": "image/svg+xml",
 }
+"""The content type of every static asset, by file name."""
 
 
 @dataclass(frozen=True, slots=True)

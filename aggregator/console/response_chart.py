@@ -64,6 +64,7 @@ class OperatorRow:
     share: float
     answers: tuple[ResponseMark, ...]
     observed: str
+    """The value that the operator observed, or an empty string."""
     signed: bool
     reason: str
     """Why the operator's response is missing or was rejected. Empty if the response counts."""
@@ -102,6 +103,7 @@ class ResponseChart:
     scale: tuple[Label, ...]
     steps: tuple[Label, ...]
     stake: tuple[tuple[StakeStep, ...], ...]
+    """The stake curve of each result."""
     observed: tuple[StakeStep, ...]
     """The stake curve of observations. Empty for phases without observations."""
     rows: tuple[OperatorRow, ...]

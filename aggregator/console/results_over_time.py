@@ -54,6 +54,7 @@ class PhaseResults:
 
     name: str
     outcomes: tuple[Outcome, ...]
+    """The outcomes, oldest first."""
     marks: tuple[Mark, ...]
     """The chart points. Empty unless most results are numeric."""
     lowest: str = ""

@@ -39,6 +39,7 @@ PageRenderer = Callable[["Pages", web.Request], Awaitable[BytesIO | None]]
 HOME = "/console/"
 ID = "{id:0x[0-9a-fA-F]{64}}"
 REDIRECT_PATTERN = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
+"""The paths to which the login form may redirect."""
 CACHE_IMMUTABLE = "public, max-age=31536000, immutable"
 MAX_STREAMS = 256
 """Maximum number of open pages that receive live updates. The node renders each such page again on every change."""

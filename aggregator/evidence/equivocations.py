@@ -14,6 +14,7 @@ from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.slots import Slot, format_round
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
+from hourglass.runtime.atomic_files import write_atomically
 from hourglass.workflow.identifiers import Address
 
 MAX_EVIDENCE_ENTRIES = 256
@@ -31,6 +32,7 @@ class EvidenceStore:
         default_factory=lambda: BoundedCache(MAX_EVIDENCE_ENTRIES)
     )
     found_at: float | None = None
+    """Unix time at which the latest evidence was found."""
 
     def add(self, evidence: Equivocation) -> None:
         """Store verified evidence. Further evidence for the same operator and offense is ignored."""
@@ -63,11 +65,8 @@ class EvidenceStore:
         )
         path = self.folder / name
         try:
-            self.folder.mkdir(parents=True, exist_ok=True)
             # Write atomically, because another process may read the directory at any time.
-            temporary = path.with_suffix(".half")
-            temporary.write_bytes(encode_evidence(evidence))
-            temporary.replace(path)
+            write_atomically(path, encode_evidence(evidence))
         except OSError as error:
             log.error("evidence cannot be written", file=str(path), detail=str(error))
             return None

@@ -38,6 +38,7 @@ from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import Address
 
 MACHINE_VIEWS = "aggregators", "verifier", "ecdsaVerifier", "maxTableAge", "feeVault", "startBlock"
+"""The state machine's views that jobs poll, and that change only with one of its events."""
 
 
 @asynccontextmanager
@@ -124,7 +125,9 @@ async def _open_verifiers(chain: EvmChain, other_chains: Sequence[DestinationCha
 
 def _share_reads(chain: EvmChain, guard: Address | None, config: ChainConfig) -> None:
     """Let the jobs share the watcher's head, and the views that they poll and that change only with an event."""
-    chain.head_notifier.followed, follow, machine = chain.followed, chain.followed.follow, chain.state_machine
+    chain.head_notifier.followed = chain.followed
+    follow = chain.followed.follow
+    machine = chain.state_machine
     follow("WorkflowStateMachine", machine, *MACHINE_VIEWS)
     for deposits in dict.fromkeys((GAS_DEPOSITS, GAS_DEPOSITS_0_9)):
         follow("GasDeposits", deposits, "accountOf", "targetOf", "shareOf", "reserveOf", also=machine)

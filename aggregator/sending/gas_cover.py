@@ -191,7 +191,8 @@ class GasCover:
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Record the head, and forget the held transactions that are no longer tried."""
-        self._head, now = head.block.number, loop_time()
+        self._head = head.block.number
+        now = loop_time()
         self._held = {key: held for key, held in self._held.items() if now < held.tried_at + HELD_TTL_S}
 
 

@@ -28,6 +28,7 @@ MAX_EXECUTIONS = 1_024
 
 Table = tuple[OperatorSetId, ReferenceTimestamp]
 GasCosts = tuple[FeeQuote, int]
+"""The current fee quote, and the gas cost of a new storage slot."""
 StoredNonSigners = Callable[[OperatorSetId, ReferenceTimestamp, Collection[int]], Awaitable[frozenset[int]]]
 
 

@@ -55,6 +55,7 @@ class ExecutionSponsorship:
 
     cause: TransactionCause
     creator: Address
+    """The creator of the execution's workflow."""
 
 
 @dataclass(slots=True)

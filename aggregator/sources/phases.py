@@ -51,6 +51,7 @@ MAX_ENDED_BYTES = 2**25
 Inputs = tuple[bytes, tuple[tuple[PhaseIndex, bytes | None], ...], bytes | None]
 """A phase's inputs: the payload, its dependencies' results, and its trigger data."""
 AttemptStart = tuple[ChainTime, tuple[Address, ...]]
+"""An attempt's start time and its aggregator allowlist."""
 READ_INTERVAL_S = 0.1
 """Pause after each read. It limits what false hints cost, together with the end of the backfill."""
 MAX_OPERATORS = 1_024
@@ -140,6 +141,7 @@ class PhaseSource:
     times: ChainCache[BlockNumber, ChainTime] = field(init=False)
     """A cache of block timestamps. The console displays them, and sessions use them as the start times of phases."""
     definitions: ChainCache[WorkflowId, WorkflowDefinition] = field(init=False)
+    """Cached workflow definitions, for the console and approvals."""
     transactions: ChainCache[tuple[BlockNumber, ExecutionId], Mapping[PhaseIndex, TxHash]] = field(init=False)
     """A cache of the transactions that ended an execution's phases in a block, for the console."""
     initiators: Initiators | None = None
@@ -151,6 +153,7 @@ class PhaseSource:
     """The first block whose events are known, or 0 once no earlier block can have started an open attempt."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
     _sequences: set[WorkflowId] = field(default_factory=set)
+    """Workflows whose phases run strictly in sequence."""
     _confirmed: set[WorkflowId] = field(default_factory=set)
     """Workflows whose cached definition has been checked against the contract since the latest reorg."""
 

@@ -35,6 +35,7 @@ MAX_STREAMS = 4_096
 
 SequenceNumberReader = Callable[[ExecutionId], Awaitable[int]]
 StreamKey = tuple[WorkflowId, PhaseIndex, bytes]
+"""Identifies a stream by workflow ID, phase index and payload hash."""
 
 log = structlog.get_logger(__name__)
 
@@ -47,6 +48,7 @@ class ProvenStreamValue:
     phase_name: str
     proof: StreamProof
     creator: Address
+    """The creator of the stream's workflow."""
     interval_s: int
     rule: UpdateRule | None
     """The rule for when to update the stream's feeds, or None if it has no feeds."""
@@ -58,6 +60,7 @@ class ProvenStreamValue:
     """
     workflow_name: str = ""
     table: TableId | None = None
+    """The operator table that signed the value."""
     sends_calls: bool = False
     """True if the value is an action for a forwarder."""
     calls_since: int | None = None

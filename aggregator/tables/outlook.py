@@ -79,6 +79,7 @@ class TableOutlook:
     """The latest table of each operator set in use, on each chain. Use it only from the event loop."""
 
     checks: Mapping[ChainId, TableCheck]
+    """The check of each chain, starting with the source chain."""
     sources: list[Callable[[], Awaitable[Iterable[TableNeed]]]] = field(default_factory=list)
     """Functions that list current needs. Each may raise ChainError, which keeps its previous needs."""
     _needs: dict[int, list[TableNeed]] = field(default_factory=dict)

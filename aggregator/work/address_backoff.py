@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from aggregator.work.retries import backoff_s
+from hourglass.common.backoff import backoff_s
 from hourglass.workflow.identifiers import Address
 
 MAX_COUNTED_FAILURES = 64

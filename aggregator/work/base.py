@@ -56,11 +56,13 @@ class Work(ABC, Generic[D]):
     """
 
     max_concurrency: ClassVar[float] = float("inf")
+    """Maximum number of items in flight."""
     reserved_for_sponsored: ClassVar[int] = 0
     """How many of the `max_concurrency` places only sponsored items may use."""
 
     turns: LeaderRotation
     name: str = "work"
+    """The job's name in logs."""
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
     """An event that is set at shutdown, when the node must stop sending new transactions."""
     wakeup: asyncio.Event = field(default_factory=asyncio.Event)

@@ -139,6 +139,7 @@ class PhaseWork(Work[OpenAttempt]):
     """A callback that checks each attestation for conflicts with the operator's attestations in other rounds."""
     on_probe_answered: Callable[[Observation | Attestation | Refusal], None] = lambda _: None
     attempts: dict[ObservationSlot, OpenAttempt] = field(default_factory=dict)
+    """All open attempts, keyed by the slot of the whole phase."""
     drivers: dict[ObservationSlot, SessionDriver] = field(default_factory=dict)
     closed_sessions: OrderedDict[ObservationSlot, SessionDriver] = field(default_factory=OrderedDict)
     chain_time: ChainTime | None = None
@@ -362,7 +363,8 @@ class PhaseWork(Work[OpenAttempt]):
         attempt.predecessors = ()
         ticket = attempt.ticket = PhaseTicket(attempt.work, self.turns.pace)
         spans = AttemptSpans.start(self.edges.tracer, slot)
-        attempt.driver, attempt.reading = None, asyncio.current_task()
+        attempt.driver = None
+        attempt.reading = asyncio.current_task()
         try:
             log_fields = self.log_fields(attempt)
             if not attempt.work.started.waiting:
@@ -485,7 +487,8 @@ class PhaseWork(Work[OpenAttempt]):
         if driver is None:
             closed_driver = self.closed_sessions.get(slot)
         elif driver.closed_at is not None:
-            driver, closed_driver = None, driver
+            closed_driver = driver
+            driver = None
         if self.compare_rounds is not None and isinstance(response.message, Attestation):
             known = driver or closed_driver
             if known is not None:

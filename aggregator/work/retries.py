@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
 
+from hourglass.common.backoff import backoff_s
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
@@ -57,11 +58,6 @@ class RetryPolicy:
 
     Each such revert costs gas, and a malicious contract can cause reverts on purpose.
     """
-
-
-def backoff_s(failures: int, first_s: float, longest_s: float) -> float:
-    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at `longest_s`."""
-    return float(min(first_s * 2 ** min(max(failures - 1, 0), 64), longest_s))
 
 
 def min_backoff_s(reason: Reason) -> float:

@@ -23,12 +23,12 @@ import structlog
 from aggregator.attempt.terms import AttemptContext
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
-from aggregator.work.retries import backoff_s
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.chain.executions.results import read_open_attempt
 from hourglass.chain.port import PhaseView
+from hourglass.common.backoff import backoff_s
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, can_run_speculatively
@@ -52,11 +52,10 @@ A certificate that is ready later in the interval is sent immediately.
 """
 MAX_CERTIFICATE_BYTES = 262_144
 """Maximum total size of the certificates attached to a speculative request."""
-FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
-"""The initial and the maximum seconds for which speculative execution pauses after a rejection.
-
-The rejection can come from the RPC endpoint or from the operators. The pause doubles with each consecutive rejection.
-"""
+FIRST_BACKOFF_S = 5.0
+"""Seconds for which speculative execution first pauses after a rejection by the RPC endpoint or the operators."""
+LONGEST_BACKOFF_S = 600.0
+"""Maximum seconds of that pause, which doubles with each consecutive rejection."""
 CANNOT_SIMULATE = "The endpoint rejects eth_simulateV1, or the state machine's version is below 0.5.0."
 
 Companion = Callable[[SubmitPhaseResult], Coroutine[Any, Any, None]]
@@ -100,6 +99,7 @@ class SpeculativeExecution:
     certified: dict[PhaseIndex, SubmitPhaseResult] = field(default_factory=dict)
     """Certified results that are not mined yet, in certification order."""
     running_phases: set[PhaseIndex] = field(default_factory=set)
+    """The phases that operators are executing speculatively."""
     next_batch: SubmissionBatch | None = None
 
     @property
@@ -118,6 +118,7 @@ class SpeculativeExecutor:
     source: PhaseSource
     send: SendCall
     open: Callable[[AttemptContext], None]
+    """Callback that opens a speculative session."""
     _companions: list[Companion] = field(default_factory=list)
     executions: dict[ExecutionId, SpeculativeExecution] = field(default_factory=dict)
     block_at: float = 0.0

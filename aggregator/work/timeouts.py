@@ -150,7 +150,8 @@ class TimeoutWork(Work[MissedDeadline]):
                 hold.terms, expired.progress.since
             )
             if has_quorum or self._chain_time >= hold.until:
-                expired.hold, expired.released_at = None, self.now
+                expired.hold = None
+                expired.released_at = self.now
                 self.wakeup.set()
 
     def fairness_group(self, expired: MissedDeadline) -> Address | None:

@@ -33,6 +33,7 @@ KEEP_PAID_S = 4 * DAY_S
 """The time for which a paid tally is kept. Reports can be corrected for three days."""
 
 ResultKey = tuple[bytes, int]
+"""An execution and a phase."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,17 +4,25 @@ from enum import Enum
 
 from hourglass.chain.fees.pools import DAY_S, PAGE_SIZE, Pool
 
-USUAL_DIVISOR, OLD_DIVISOR = 10, 2
-"""A payout's gas may take a tenth of a pool, and half of an old one. The vault rejects more than half."""
+USUAL_DIVISOR = 10
+"""A payout's gas may take a tenth of a pool."""
+OLD_DIVISOR = 2
+"""A payout's gas may take half of an old pool. The vault rejects more than half."""
 OLD_DAYS = 28
-SHARED_BASE_GAS, SHARED_OPERATOR_GAS, AGGREGATORS_DIVISOR = 110_000, 28_000, 4
-"""Operators and the AVS bear this much gas, less a quarter of the aggregators' earnings. See VaultPayouts.sol."""
+SHARED_BASE_GAS = 110_000
+"""The gas of a payout that operators and the AVS bear, whatever the table's size. See VaultPayouts.sol."""
+SHARED_OPERATOR_GAS = 28_000
+"""The further gas that they bear for each operator."""
+AGGREGATORS_DIVISOR = 4
+"""A quarter of the aggregators' earnings is deducted from the cost that operators and the AVS bear."""
 LOSS_DIVISOR = 3
 """The aggregators accept the loss of a third of the gas. They earn nothing from a pool that has only renewals."""
 MAX_FINISHING_LOSS_WEI = 10**16
 """The most that the aggregators lose beyond that rule to finish a payout: a third of two pages at about 8 gwei."""
-PAGE_GAS, OPERATOR_GAS = 150_000, 25_000
-"""The usual gas of a payout, for when no call can be simulated."""
+PAGE_GAS = 150_000
+"""The usual gas of each page of a payout, for when no call can be simulated."""
+OPERATOR_GAS = 25_000
+"""The usual further gas for each operator."""
 
 
 class PayoutDecision(Enum):

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from hourglass.runtime.atomic_files import write_atomically
 from hourglass.runtime.user_cache import cache_folder
 
 MAX_RECORD_BYTES = 64 * 2**20
@@ -37,11 +38,7 @@ class FolderStore:
 
     def write(self, name: str, data: bytes) -> None:
         """Replace the file atomically."""
-        path = self._path(name)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        temporary = path.with_suffix(".new")
-        temporary.write_bytes(data)
-        temporary.replace(path)
+        write_atomically(self._path(name), data)
 
     def _path(self, name: str) -> Path:
         try:

@@ -36,10 +36,14 @@ LEAST_RECOUNT_GAS = 100_000
 """No recount needs less gas, so a smaller change is not even simulated."""
 POLLS_PER_WINDOW = 3
 """A recount that lowers a charge can be corrected for one window, so each aggregator sees it at least twice."""
-RUNNING_POLL_S, LAGGING_POLL_S = 300, 15
-"""Seconds between two reads of a stream without ticks, and of one whose end an event has just announced."""
-FREE_POLL_S, MAX_FREE_POLL_S = 120, 3_600
-"""Seconds between two searches for the vault of a stream that seems free. The interval grows with the stream's age."""
+RUNNING_POLL_S = 300
+"""Seconds between two reads of a stream without ticks."""
+LAGGING_POLL_S = 15
+"""Seconds between two reads of a stream whose end an event has just announced."""
+FREE_POLL_S = 120
+"""Seconds between two searches for the vault of a stream that seems free."""
+MAX_FREE_POLL_S = 3_600
+"""The most seconds between two such searches. The interval grows with the stream's age."""
 FORGET_FREE_S = 600
 
 log = structlog.get_logger(__name__)
@@ -157,7 +161,9 @@ class RecountWork(VaultWork[CountedStream]):
             self.wait_until(item, now + (LAGGING_POLL_S if has_just_ended else RUNNING_POLL_S))
             return
         if item.ended_at is None:
-            item.ended_at, item.vault.terms = now, await item.vault.reader.terms()
+            # If the read fails, the end stays unrecorded, so that the next visit reads the terms again.
+            item.vault.terms = await item.vault.reader.terms()
+            item.ended_at = now
         item.lower_until = max(item.lower_until, charge.lower_until)
         if await self._reconcile(item, item.vault, charge):
             item.is_checked = True

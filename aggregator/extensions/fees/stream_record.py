@@ -119,7 +119,8 @@ class StreamRecord:
 
     def add_result(self, result: Latest[bytes]) -> None:
         """Keep what the stream's result says about its ticks."""
-        self.result_count, self.result_time = result.count, result.time
+        self.result_count = result.count
+        self.result_time = result.time
 
     @property
     def proofs(self) -> list[Proof]:

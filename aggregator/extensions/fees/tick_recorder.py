@@ -44,6 +44,7 @@ class TickRecorder:
     searched_until: Callable[[], int] = lambda: 0
     """Returns the chain time up to which this process has searched for vaults."""
     opened: Signal[[StreamRecord]] = field(default_factory=Signal)
+    """A signal that is emitted for each new record."""
     _live: dict[ObservationSlot, LiveStream] = field(default_factory=dict)
     _slots: dict[StreamId, ObservationSlot] = field(default_factory=dict)
     _waiting: dict[ObservationSlot, LiveStream] = field(default_factory=dict)

@@ -77,6 +77,7 @@ class VaultWatch(VaultWork[VaultItem]):
     refund_found: Signal[[Vault, ExecutionId]] = field(default_factory=Signal)
     report_found: Signal[[Vault, AbsenceReport, BlockNumber]] = field(default_factory=Signal)
     searched_to: BlockNumber | None = None
+    """The last block that has been searched for changes of the vault."""
     searched_until: int = 0
     """The chain time of the last block that was searched for vaults."""
     _followed: Block | None = None

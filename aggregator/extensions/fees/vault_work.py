@@ -28,6 +28,7 @@ class VaultItem:
 
     progress: RetryState = field(default_factory=lambda: RetryState(0.0, VAULT_RETRY_POLICY))
     visit_at: int = 0
+    """The chain time of the next visit."""
     is_woken: bool = False
     """True if an event has arrived since the last visit began."""
     turn: tuple[Hashable, float] | None = None

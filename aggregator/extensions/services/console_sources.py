@@ -36,15 +36,19 @@ from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
-REQUESTS_PER_S, BURST_REQUESTS = 5.0, 2_000
-"""The budget for all services, visitors and chains. A reading takes 60 to 150, so the burst covers a full page."""
+REQUESTS_PER_S = 5.0
+"""The budget of RPC requests for all services, visitors and chains."""
+BURST_REQUESTS = 2_000
+"""The requests that may come at once. A reading takes 60 to 150, so the burst covers a full page."""
 
 ListSchedules = Callable[[], Awaitable[Sequence[ScheduleOverview]]]
 ReadProgress = Callable[[Sequence[ExecutionId]], Awaitable[Sequence[Progress]]]
 OpenSources = Callable[[ListSchedules, ReadProgress], Awaitable[ServiceSources]]
 """Combines what the node already knows with contract clients. Raises HourglassError."""
-REFRESH_S, MIN_REFRESH_S = 60.0, 3.0
-"""The age from which a service is read again: normally, and after the node has seen the service change."""
+REFRESH_S = 60.0
+"""The age in seconds from which a service is normally read again."""
+MIN_REFRESH_S = 3.0
+"""The same after the node has seen the service change."""
 MAX_AGE_S = 600.0
 """The age from which a verdict is no longer shown."""
 READ_TIMEOUT_S = 120.0

@@ -70,7 +70,8 @@ def build_card(
     key: ServiceKey, health: ServiceHealth, days: Sequence[DayActivity] | None, names: Names
 ) -> ServiceCard:
     """Build a service's card. It has no charts if the activity could not be read."""
-    health, calls = with_names(health, names), health.last_effect.calls if health.last_effect else ()
+    calls = health.last_effect.calls if health.last_effect else ()
+    health = with_names(health, names)
     targets = tuple(dict.fromkeys(names.label(call.to) for call in calls if call.to in names.contracts))
     if not days:
         return ServiceCard(key, health.state, health, (), targets)

@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from enum import Enum
 
 from aggregator.timing import DAY_S
-from aggregator.work.retries import backoff_s
 from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
 from hourglass.chain.calls import FeeQuote, Receipt
 from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.chain.transactions.pricing import BASE_FEE_GROWTH, reimbursable_price
+from hourglass.common.backoff import backoff_s
 
 POLL_BLOCKS = 15
 MIN_POLL_S = 2.0

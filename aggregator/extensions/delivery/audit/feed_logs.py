@@ -35,8 +35,12 @@ LOOK_BACK = BlockSpan(seconds=600, min_blocks=50)
 """The blocks before the first poll that are read, so that a restart leaves no gap."""
 READS_PER_BLOCK = 3
 """Successive polls overlap, which finds the events that a reorg has added or a lagging endpoint has omitted."""
-MAX_BLOCKS, MAX_NEW_EMITTERS, MAX_NEW_FEEDS = 1_000, 500, 20
-"""The limits of one poll."""
+MAX_BLOCKS = 1_000
+"""Maximum number of blocks that one poll reads."""
+MAX_NEW_EMITTERS = 500
+"""Maximum number of unknown contracts that one poll examines."""
+MAX_NEW_FEEDS = 20
+"""Maximum number of contracts that claim to be feeds, and that one poll checks for being genuine."""
 MAX_EMITTERS = 8_192
 RECHECK_POLLS = 20
 """The polls after which a failed query without addresses, and a contract that seemed to be no feed, are tried again."""

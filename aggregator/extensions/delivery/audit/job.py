@@ -72,15 +72,23 @@ from messages.types import Attestation
 POLL_INTERVAL_S = 30
 MAX_CLOCK_LEAD_S = 60
 """The time by which a feed lets a value be ahead of its block (`GuardedStream.sol`)."""
-MAX_SEARCHES, MAX_TRIES = 10, 3
-"""The searches for proofs in one poll, and the polls in which one search may fail."""
-MAX_VALUES_PER_FEED, MAX_VALUES = 4_000, 40_000
-"""The limits on waiting values. Feeds that no workflow names can use half of the total."""
+MAX_SEARCHES = 10
+"""Maximum number of searches for proofs in one poll."""
+MAX_TRIES = 3
+"""The number of polls in which one search may fail."""
+MAX_VALUES_PER_FEED = 4_000
+"""Maximum number of waiting values of one feed."""
+MAX_VALUES = 40_000
+"""Maximum number of all waiting values. Feeds that no workflow names can use half of them."""
 MAX_SETTLED = 20_000
 
 log = structlog.get_logger(__name__)
-MAX_CALLDATA_BYTES, MAX_PROOFS, MAX_CERTIFICATES = 2**18, 128, 8
-"""The limits for a transaction's calldata, and again for its trace."""
+MAX_CALLDATA_BYTES = 2**18
+"""Maximum number of bytes that are searched in a transaction's calldata, and again in its trace."""
+MAX_PROOFS = 128
+"""Maximum number of calls that are searched there, and of proofs that are decoded in each."""
+MAX_CERTIFICATES = 8
+"""Maximum number of certificates that are verified there."""
 
 
 class Witness:
@@ -274,7 +282,8 @@ class FeedAuditWork(Work[Any]):
             suspect.due_poll = max(suspect.due_poll, self._polls + 1 + ceil(lead_s / POLL_INTERVAL_S))
             suspect.values[value] = value.time >= since - RETENTION_S
             self._suspects[place] = suspect
-            waiting[feed], total = waiting[feed] + 1, total + 1
+            waiting[feed] += 1
+            total += 1
         for feed in dropped:
             self._dropped_until = self.now + ALERT_S[Verdict.UNVERIFIED]
             log.warning(
@@ -396,6 +405,7 @@ class ProofSearch:
     threshold: BasisPoints
     values: Collection[FeedValue]
     found: dict[FeedValue, SubmittedTick] = field(default_factory=dict)
+    """The values that a quorum has signed."""
 
     async def run(self, chain: EvmChain, transaction: TxHash, feed: Address) -> None:
         """Search the calldata, and then the trace if the endpoint has one. Raises ChainError."""

@@ -21,13 +21,19 @@ MAX_RUNS_PER_STREAM = 64
 MAX_TICKS = 50_000
 MAX_ATTESTED = 4
 """The number of different values that are kept for one tick. Beyond it, any value may have been attested."""
-MAX_KEYED_BYTES, VALUE_BYTES, KEY_BYTES = 32 * 2**20, 16, 400
-"""The memory for keyed values, and the estimated size of a value and of a key. Ticks with equal keys share a list."""
+MAX_KEYED_BYTES = 32 * 2**20
+"""The memory for keyed values."""
+VALUE_BYTES = 16
+"""The estimated size of a keyed value."""
+KEY_BYTES = 400
+"""The estimated size of a key. Ticks with equal keys share a list."""
 RETENTION_S = 900
 ENDED_STREAM_S = 86_400
 """The time for which a stream's feeds are still audited after its last deadline."""
-BEFORE_START_S, AFTER_START_S = 120, 12
-"""The period around an attempt's start in which operators may have served it on a fork that this node never saw."""
+BEFORE_START_S = 120
+"""Seconds before an attempt's start in which operators may have served it on a fork that this node never saw."""
+AFTER_START_S = 12
+"""Seconds after an attempt's start for which the same holds."""
 NEAR_PERCENT = 1
 
 
@@ -262,10 +268,14 @@ class TickRecord:
 
 
 ALERT_S = {Verdict.UNCERTIFIED: 86_400, Verdict.UNVERIFIED: 3_600}
-MAX_PER_FEED, MAX_PER_VERDICT = 3, 60
-"""The earliest findings are kept, so that later ones cannot end an alert. Beyond these limits, a feed keeps one more
-finding if that deviates most, so that harmless values cannot hide a harmful value. The log has them all.
+MAX_PER_FEED = 3
+"""The findings of one verdict that are kept for one feed.
+
+The earliest findings are kept, so that later ones cannot end an alert. Beyond this limit or the next, a feed keeps
+one more finding if that deviates most, so that harmless values cannot hide a harmful value. The log has them all.
 """
+MAX_PER_VERDICT = 60
+"""The findings of one verdict that are kept for all feeds."""
 
 
 class Finding(NamedTuple):

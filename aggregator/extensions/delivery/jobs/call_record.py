@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from aggregator.work.retries import backoff_s
+from hourglass.common.backoff import backoff_s
 from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES
 from hourglass.workflow.identifiers import WORD_BYTES
 from hourglass.workflow.schedules.terms import DAY_S

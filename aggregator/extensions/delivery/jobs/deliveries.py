@@ -61,8 +61,10 @@ from hourglass.workflow.streams.actions import holds_calls
 
 SPONSORSHIP_RETRY_S = 60.0
 """Seconds before the job retries a failed read of which accounts a workflow's creator sponsors."""
-MEMPOOL_POLLS, MEMPOOL_POLL_INTERVAL_S = 12, 0.25
-"""How often to simulate a delivery while its result has not reached the mempool, and the seconds between tries."""
+MEMPOOL_POLLS = 12
+"""How often to simulate a delivery while its result has not reached the mempool."""
+MEMPOOL_POLL_INTERVAL_S = 0.25
+"""Seconds between two such simulations."""
 INITIAL_BACKFILL = BlockSpan(1_000, 1_000)
 """How much of the chain's recent history the job reads at startup before it sends the first delivery.
 
@@ -141,7 +143,8 @@ class DeliveryWork(Work[PendingDelivery]):
     async def reset_from_block(self, first: BlockNumber) -> None:
         """Discard all state and start following events from block `first`."""
         self.pending = PendingDeliveries(first, self.retry_policy)
-        self._is_following = self._has_recent_history = False
+        self._is_following = False
+        self._has_recent_history = False
         self.receipts.clear()
         if self.decisions is not None:
             self.decisions.rewind(BlockNumber(0))
@@ -199,7 +202,8 @@ class DeliveryWork(Work[PendingDelivery]):
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Wake the job on a new head block, because deliveries may have become due."""
-        self._is_following, self._head = True, head.block.number
+        self._is_following = True
+        self._head = head.block.number
         self.pending.rewind_blocks = MAX_REWIND_SPAN.to_blocks(head.block_s)
         self._wake_if_pending()
 

@@ -48,6 +48,7 @@ class DisarmedStreamWork(Work[Any]):
     chain: Chain
     deliveries: Deliveries
     deliveries_address: Address
+    """The deliveries contract on `chain`."""
     drivers: Mapping[ObservationSlot, SessionDriver]
     _actions: dict[ObservationSlot, _Action] = field(default_factory=dict)
     _resumed_at: int | None = None

@@ -33,6 +33,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Ph
 from hourglass.workflow.streams.actions import is_owed
 
 WorkflowInitiator = tuple[WorkflowId, Address]
+"""A workflow ID and the account that started an execution of that workflow."""
 WorkflowPhase = tuple[WorkflowId, PhaseIndex]
 
 
@@ -188,6 +189,7 @@ class PendingDeliveries:
     """
     sponsorship: SponsorshipCache = field(default_factory=SponsorshipCache)
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
+    """The depth of reorgs that can be undone."""
     dropped: BoundedCache[ResultKey, None] = field(
         default_factory=lambda: BoundedCache(MAX_DROPPED), kw_only=True
     )
@@ -195,6 +197,7 @@ class PendingDeliveries:
     _latest_number: int = 0
     _earliest_number: int = 1
     _started: dict[ExecutionId, _StartedExecution] = field(default_factory=dict)
+    """Executions that are running or have ended recently."""
     _ended: dict[ExecutionId, BlockNumber] = field(default_factory=dict)
     """The block in which each execution ended.
 
@@ -332,7 +335,8 @@ class PendingDeliveries:
                 delivered = self._delivered.get(key)
                 delivery = PendingDelivery(arguments, workflow, completed.block, progress, start, delivered)
                 delivery.is_owed = is_owed(completed.result)
-                delivery.started, delivery.leader_term = started.block, self._find_leader_term(delivery)
+                delivery.started = started.block
+                delivery.leader_term = self._find_leader_term(delivery)
                 self.deliveries[key] = delivery
                 self._latest[delivery.workflow_phase] = key
         if before or self.is_backfill_complete:
@@ -442,7 +446,8 @@ class PendingDeliveries:
 
     def _prune(self, block: BlockNumber) -> None:
         """Drop the oldest abandoned deliveries, and all entries that are too old for a reorg to affect."""
-        self._pruned_at, settled = block, BlockNumber(block - self.rewind_blocks)
+        self._pruned_at = block
+        settled = BlockNumber(block - self.rewind_blocks)
         for execution_id in [execution_id for execution_id, ended in self._ended.items() if ended < settled]:
             if self._started.pop(execution_id, None) is not None or self.is_backfill_complete:
                 del self._ended[execution_id]

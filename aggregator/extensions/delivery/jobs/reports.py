@@ -223,6 +223,7 @@ class ReportWork(DeliveryWork):
     chain_id: ChainId
     deliveries: CrossChainDeliveries
     _finalized: BlockNumber = BlockNumber(-1)
+    """The source chain's finalized block, as of the last poll."""
     _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
     """An `asyncio.Event` that is set when a result is waiting for its block to be finalized."""
     _reorg_watch: ReorgWatch = field(default_factory=ReorgWatch)

@@ -78,6 +78,7 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     chain: Chain
     consumer_of: Callable[[WorkflowId, PhaseIndex], Awaitable[Consumer | None]]
+    """Returns the consumer contract of a phase on this chain."""
     sender: Address
     send: SendCall
     creators: frozenset[Address]

@@ -34,9 +34,12 @@ MAX_POLL_INTERVAL_S = 10.0
 """Maximum seconds between two reads while a settlement is due. It leaves time to settle in a stream's last minute."""
 FREE_STREAM_S = 600.0
 """Seconds without a tick after which a stream that pays nothing is forgotten."""
-BILL_POLL_INTERVAL_S, MAX_BILL_POLL_INTERVAL_S = 60.0, 3_600.0
-"""Seconds between two searches for the bill of a stream that seems free. An endpoint that lags may not have it yet.
-That becomes ever less likely, so the interval grows to a quarter of the time for which the stream has seemed free.
+BILL_POLL_INTERVAL_S = 60.0
+"""Seconds between two searches for the bill of a stream that seems free. An endpoint that lags may not have it yet."""
+MAX_BILL_POLL_INTERVAL_S = 3_600.0
+"""The most seconds between two such searches.
+
+A lag becomes ever less likely, so the interval grows to a quarter of the time for which the stream has seemed free.
 """
 MAX_VISIT_INTERVAL_S = 4.0
 """Maximum seconds between two visits of an account. A visit takes place three times per tick, at most once a second."""
@@ -257,7 +260,8 @@ class SettlementWork(Work[StreamAccount]):
         # An endpoint that lags may not have the latest period's event yet.
         latest = next((period for period in periods if period.last_tick == settled.last_tick), None)
         if latest is not None or settled.last_tick < metering.checked_tick:
-            metering.checked_tick, metering.checked_block = settled.last_tick, head.number
+            metering.checked_tick = settled.last_tick
+            metering.checked_block = head.number
         if latest is not None:
             # Keep the latest period, which a reorg could reopen.
             stream.attendance.forget_before(latest.first_tick)

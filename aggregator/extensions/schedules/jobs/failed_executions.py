@@ -11,10 +11,11 @@ from itertools import count
 
 import structlog
 
-from aggregator.work.retries import FIRST_DELAY_S, backoff_s
+from aggregator.work.retries import FIRST_DELAY_S
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.port import Chain
+from hourglass.common.backoff import backoff_s
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.event_runs import read_ended_run
 from hourglass.extensions.schedules.contracts.port import Occurrence

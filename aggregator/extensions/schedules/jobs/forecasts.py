@@ -24,8 +24,12 @@ from hourglass.workflow.identifiers import Address, ExecutionId
 
 MAX_READS_PER_REFRESH = 5
 """Anyone can create schedules, and each read takes up to ten requests."""
-MIN_AGE_S, LOW_DEPOSIT_AGE_S, MAX_AGE_S = 60.0, 240.0, 6 * 3_600.0
-"""Seconds until the next read: after the balance has changed, while a creator's deposit is low, and otherwise."""
+MIN_AGE_S = 60.0
+"""Seconds until the next read after the balance has changed."""
+LOW_DEPOSIT_AGE_S = 240.0
+"""Seconds until the next read while a creator's deposit is low."""
+MAX_AGE_S = 6 * 3_600.0
+"""Seconds until the next read if nothing has changed and no deposit is low."""
 ACCOUNT_AGE_S = 3_600.0
 """Seconds until the next read of an account that is not low, unless its creator's executions change."""
 MAX_QUOTES = 10
@@ -225,6 +229,7 @@ class ScheduleNeeds:
     source: PhaseSource
     overviews: Callable[[], Iterable[ScheduleOverview]]
     find_streaming: Callable[[], Container[Address]] = frozenset
+    """Returns the schedules with a stream that a quorum serves."""
     _known: dict[tuple[Address, str], _Known] = field(default_factory=dict)
 
     async def list_needs(self) -> list[TableNeed]:

@@ -76,6 +76,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Exe
 from hourglass.workflow.starting_event import max_start_delay_s
 
 LIST_REFRESH_S = 30.0
+"""Maximum interval between refreshes of the schedule lists."""
 LIST_REFRESH_POLLS = 30
 """The number of chain polls between two refreshes of the schedule lists.
 
@@ -83,6 +84,7 @@ A local network polls the chain often, and therefore finds new schedules quickly
 """
 MIN_LIST_REFRESH_S = 1.0
 DUE_CHECK_INTERVAL_S = 1.0
+"""Maximum seconds between two checks for due occurrences."""
 DUE_CHECK_POLLS = 20
 MAX_QUERIES_PER_POLL = 50
 """Maximum number of schedules queried per poll for a due occurrence. Each query costs one request."""
@@ -132,6 +134,7 @@ class StartWork(Work[DueStart]):
     abandoned: int = 0
     """The number of events that creators' own schedules have given up since the process began."""
     timed: dict[Address, ScheduleOverview] = field(default_factory=dict)
+    """The last known state of the time-based schedules."""
     for_events: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _list_refreshes: int = 0
     """A counter of the refreshes of the schedule lists. Each increase makes the job check for due occurrences."""
@@ -140,6 +143,7 @@ class StartWork(Work[DueStart]):
             SCHEDULE_RETRY_POLICY.initial_backoff_s, SCHEDULE_RETRY_POLICY.max_backoff_s
         )
     )
+    """Backoff for schedules that cannot pay for a start."""
     _revert_backoff: AddressBackoff = field(
         default_factory=lambda: AddressBackoff(SCHEDULE_RETRY_POLICY.initial_backoff_s, MAX_REVERT_BACKOFF_S)
     )
