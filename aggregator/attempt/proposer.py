@@ -12,7 +12,7 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.tree_recovery import TreeRecovery
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.keyed_reduction import could_gain_key, decode_reports, reporter_sets
-from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS, quorum_reached
 from hourglass.certificate.unanimity import allows_short_proposal, ignores_minority, is_exact, with_count
 from hourglass.reasons import Reason
@@ -105,40 +105,47 @@ class Proposer:
                     return ()
                 # Propose at once, in an earlier round if necessary. Agents wait only briefly for this node's ticks.
                 self._leader_rounds.begin_at(Round(0))
-        # Agents of earlier releases sign the first proposal that arrives, so a backup must not race the leader.
-        if self._leader_rounds.is_tick_backup and not responses.timers.is_proposer_late(now):
+        round = self._claim_round(responses, now, clock)
+        if round is None:
             return ()
-        current = responses.current_round(now, clock)
+        slot = responses.slot.in_round(round)
+        if series is not None:
+            return (SignSeries(slot, series.ticks, series.certified),)
+        return (self._propose_observations(responses, slot, now),)
+
+    def _claim_round(self, responses: SlotResponses, now: float, clock: float) -> Round | None:
+        """Return an unused round that this node leads and may propose in now, or None. A round is returned once."""
         timers = responses.timers
+        # Agents of earlier releases sign the first proposal that arrives, so a backup must not race the leader.
+        if self._leader_rounds.is_tick_backup and not timers.is_proposer_late(now):
+            return None
+        current = responses.current_round(now, clock)
         is_due = self._leader_rounds.has_unexamined_round(current)
         if self._proposed_at is not None and not timers.may_propose_again(self._proposed_at, now, is_due):
-            return ()
+            return None
         is_used = partial(_is_round_used, responses)
         round = self._leader_rounds.claim_leader_round(current, is_used)
         if round is None and self._should_fail_over_early(responses, current):
-            round = self._leader_rounds.claim_leader_round(Round(current + ROUND_LOOK_AHEAD), is_used)
-        if round is None:
-            return ()
-        if series is not None:
-            return (SignSeries(responses.slot.in_round(round), series.ticks, series.certified),)
+            return self._leader_rounds.claim_leader_round(Round(current + ROUND_LOOK_AHEAD), is_used)
+        return round
+
+    def _propose_observations(self, responses: SlotResponses, slot: Slot, now: float) -> SignProposal:
+        """Choose the observations to propose, and whether the proposal is sent in the short form."""
         is_first = self._proposed_at is None
-        self._proposed_at = responses.timers.sent_at = now
-        previous_proposal = self.proposal
-        if (
-            responses.slot.tick
-            and isinstance(previous_proposal, Proposal)
-            and responses.tally.counted_signers
-        ):
+        self._proposed_at = now
+        responses.timers.sent_at = now
+        previous = self.proposal
+        if responses.slot.tick and isinstance(previous, Proposal) and responses.tally.counted_signers:
             # Reuse the earlier observations: operators that signed that value will not sign another for this tick.
-            return (SignProposal(responses.slot.in_round(round), previous_proposal.observations),)
+            return SignProposal(slot, previous.observations)
         common = () if self._leader_rounds.is_tick_backup else _find_common_observations(responses)
         if not common:
             self._short_until = None
-        elif is_first:
-            self._short_until = (
-                now + responses.pace.solicit_s
-            )  # Later retries are full, in case a request was lost.
-        return (SignProposal(responses.slot.in_round(round), common or responses.chosen_observations),)
+            return SignProposal(slot, responses.chosen_observations)
+        if is_first:
+            # Later retries are full, in case a request was lost.
+            self._short_until = now + responses.pace.solicit_s
+        return SignProposal(slot, common)
 
     def _should_fail_over_early(self, responses: SlotResponses, current: Round) -> bool:
         """Return True if round 1 should begin before round 0 has timed out.

@@ -25,6 +25,7 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.pacing import START_BLOCKS
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
+from aggregator.attempt.tick_gate import TickGate
 from hourglass.certificate.keyed_reduction import Report, find_dispute
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.common.bounded_cache import BoundedCache
@@ -112,7 +113,9 @@ class StreamMonitor:
     _outsiders: BoundedCache[Address, float] = field(default_factory=lambda: BoundedCache(MAX_OUTSIDERS))
 
     def __post_init__(self) -> None:
-        self._value_at = self._value_loop_time = self._heard_at = self.opened_at
+        self._value_at = self.opened_at
+        self._value_loop_time = self.opened_at
+        self._heard_at = self.opened_at
         members = self.session.terms.table.operators
         self._operators = {member.address: _Attendance(self.opened_at) for member in members}
 
@@ -135,7 +138,8 @@ class StreamMonitor:
                     collector = self.session.collections.get(message.slot.tick)
                     if collector and collector.observations.get(message.operator) is message.observation:
                         known = self._operators[message.operator]
-                        known.observed_at = self._heard_at = now
+                        known.observed_at = now
+                        self._heard_at = now
                         known.observation = message.observation.value
                         known.dropped = message.dropped
                 case AttestationReceived(message) if message.operator in self._operators:
@@ -159,57 +163,95 @@ class StreamMonitor:
 
     def health(self, loop_time: float) -> StreamHealth | None:
         """Return the stream's health, or None once nothing depends on further values."""
-        session = self.session
-        gate = self.session.gate
-        assert gate is not None
-        ticks = gate.ticks
-        now = self._read_clock(loop_time)
-        silent_s = loop_time - self._value_loop_time
-        is_over = WHOLE_PHASE in session.collections or self._tick >= self.schedule.tick_count
-        if self.schedule.until:
-            # An alarm must reach the chain. If it expires first, the stream ticks again.
-            is_over = session.decision is not None and not ticks.has_alarm
-        if is_over or session.is_past_deadline:
+        if self._is_over():
             return None
-        state: StreamState = "running" if self._tick else "starting"
-        is_closing = ticks.has_alarm or self._tick >= self.schedule.tick_count
-        is_idle = self._idle_at > self._value_at and now - self._idle_at <= self._limit_s
-        closing_s = CLOSING_S + (0 if session.decision is None else LAG_BLOCKS * session.pace.block_s)
-        is_overdue = now - max(self._value_at, self._idle_at) > (closing_s if is_closing else self._limit_s)
-        is_delayed = gate.is_waiting and loop_time > (self._paused_at or loop_time) + NOTICE_S
-        is_shed = is_delayed or loop_time <= gate.shed_at + self._limit_s
-        is_overdue |= is_shed and not (is_idle or is_closing) and silent_s > self._limit_s + MAX_SHED_S
-        if is_overdue and (self._tick or not self._awaits_first_quorum(now)):
-            state = "stalled" if self._tick else "not_started"
-        stale = [(id, key) for id, key in self._missing.items() if self._gap_s(key) >= self._grace_s]
-        stale = [] if is_idle else stale
-        listed = nsmallest(MAX_LISTED, stale, key=lambda item: (item[1].first_tick, item[1].name))
-        lists = self._key_lists(self._value_at) if listed else {}
-        reports = self._reports(self._value_at) if listed else []
-        # Once the result is certified, operators are asked for nothing more.
-        asked_at = now if session.decision is None else self._value_at
+        now = self._read_clock(loop_time)
+        is_idle = self._is_idle(now)
+        stale = [] if is_idle else self._list_stale_keys()
         health: StreamHealth = {
-            "state": state,
-            "silent_s": int(silent_s),
+            "state": self._judge_state(now, loop_time),
+            "silent_s": int(loop_time - self._value_loop_time),
             "tick": self._tick,
             "signers": [str(signer) for signer in self._signers],
-            "threshold_bps": session.terms.phase.consensus_threshold,
+            "threshold_bps": self.session.terms.phase.consensus_threshold,
             "observing_bps": self._stake_bps(self._observers(now)),
-            "absent": [absent for name in self._operators if (absent := self._absence(name, asked_at))],
+            "absent": self._list_absent(now),
             "stale_key_count": len(stale),
-            "stale_keys": [self._describe_key(id, key, lists, reports) for id, key in listed],
+            "stale_keys": self._describe_oldest(stale),
         }
-        if is_shed:
-            health["shed"] = gate.places.admission.describe_limit()
+        if self._is_shed(loop_time):
+            health["shed"] = self._gate.places.admission.describe_limit()
         if is_idle:
             health["idle"] = True
         elif dropped := self._explain_dropped_keys(now):
             health["dropped"] = dropped
-        if (held := ticks.held_alarm) is not None:
+        if (held := self._gate.ticks.held_alarm) is not None:
             health["alarm"] = {"backoff_s": held.wait_s, "ends_in_s": held.left_s}
-        elif ticks.has_alarm:
+        elif self._gate.ticks.has_alarm:
             health["alarm"] = {"backoff_s": 0, "ends_in_s": 0}
         return health
+
+    @property
+    def _gate(self) -> TickGate:
+        gate = self.session.gate
+        assert gate is not None
+        return gate
+
+    def _is_over(self) -> bool:
+        session = self.session
+        if session.is_past_deadline:
+            return True
+        if self.schedule.until:
+            # An alarm must reach the chain. If it expires first, the stream ticks again.
+            return session.decision is not None and not self._gate.ticks.has_alarm
+        return WHOLE_PHASE in session.collections or self._tick >= self.schedule.tick_count
+
+    def _is_idle(self, now: float) -> bool:
+        """Return True if a quorum has lately had no values to report, and no value has followed."""
+        return self._idle_at > self._value_at and now - self._idle_at <= self._limit_s
+
+    def _is_shed(self, loop_time: float) -> bool:
+        """Return True if admission control delays the ticks, or has lately dropped one."""
+        gate = self._gate
+        is_delayed = gate.is_waiting and loop_time > (self._paused_at or loop_time) + NOTICE_S
+        return is_delayed or loop_time <= gate.shed_at + self._limit_s
+
+    def _judge_state(self, now: float, loop_time: float) -> StreamState:
+        is_overdue = self._is_overdue(now, loop_time)
+        if self._tick:
+            return "stalled" if is_overdue else "running"
+        if is_overdue and not self._awaits_first_quorum(now):
+            return "not_started"
+        return "starting"
+
+    def _is_overdue(self, now: float, loop_time: float) -> bool:
+        """Return True if the next value is late, or the stream's end on-chain after its last value."""
+        quiet_s = now - max(self._value_at, self._idle_at)
+        if self._gate.ticks.has_alarm or self._tick >= self.schedule.tick_count:
+            lag_s = 0 if self.session.decision is None else LAG_BLOCKS * self.session.pace.block_s
+            return quiet_s > CLOSING_S + lag_s
+        if quiet_s > self._limit_s:
+            return True
+        if self._is_idle(now) or not self._is_shed(loop_time):
+            return False
+        # The monitor's clock stands still while ticks are shed, so the event loop's clock bounds that excuse.
+        return loop_time - self._value_loop_time > self._limit_s + MAX_SHED_S
+
+    def _list_absent(self, now: float) -> list[AbsentOperator]:
+        # Once the result is certified, operators are asked for nothing more.
+        asked_at = now if self.session.decision is None else self._value_at
+        return [absent for name in self._operators if (absent := self._absence(name, asked_at))]
+
+    def _list_stale_keys(self) -> list[tuple[bytes, _MissingKey]]:
+        return [(id, key) for id, key in self._missing.items() if self._gap_s(key) >= self._grace_s]
+
+    def _describe_oldest(self, stale: list[tuple[bytes, _MissingKey]]) -> list[StaleKey]:
+        if not stale:
+            return []
+        listed = nsmallest(MAX_LISTED, stale, key=lambda item: (item[1].first_tick, item[1].name))
+        lists = self._key_lists(self._value_at)
+        reports = self._reports(self._value_at)
+        return [self._describe_key(id, key, lists, reports) for id, key in listed]
 
     def live_outsiders(self) -> set[Address]:
         """Return the operators whose agents answer, although the stream's table lacks them or their current key."""

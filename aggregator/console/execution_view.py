@@ -186,45 +186,30 @@ def execution_page(
 
     def phase(index: PhaseIndex, shown: DisplayState) -> PhaseSection:
         state = execution.phase(index)
-        completed = execution.phase(index).completed
-        phase_attempts = [attempt for attempt in remembered if attempt.status["phase"] == index]
+        attempts = [attempt for attempt in remembered if attempt.status["phase"] == index]
         planned = definition.phases[index] if definition else None
-        reported_name = phase_attempts[0].status["name"] if phase_attempts else f"phase {index}"
         gate = definition and Gate(execution, definition, index, names=authored)
-        errors = [
-            event.error
-            for _, event in events
-            if isinstance(event, PhaseFailed) and event.phase_index == index
-        ]
+        is_open = state.status in OPEN
         return PhaseSection(
             index=index,
-            name=planned.name if planned else reported_name,
+            name=_name_phase(index, planned, attempts),
             state=shown,
             terms=_phase_labels(planned) if planned else (),
-            attempts=tuple(reversed(phase_attempts)),
-            result=decode_phase_result(completed.result, planned, authored) if completed else None,
+            attempts=tuple(reversed(attempts)),
+            result=decode_phase_result(state.completed.result, planned, authored)
+            if state.completed
+            else None,
             bars=chart.bars.get(index, ()),
             deadline=state.started.deadline if state.started and own_states[index] in OPEN_STATES else None,
-            start_failure=reason_for_failed_start(errors[-1])
-            if state.status is PhaseStatus.FAILED and errors
-            else None,
+            start_failure=_find_start_failure(execution, events, index),
             notes=tuple(note for note in notes if note.phase == index),
             has_failed=own_states[index].icon is Icon.FAILED,
-            approvals=tuple(
-                approval.describe(names.given)
-                for approval in approval_states(planned, parse_approvals(status["approvals"], index))
-            )
-            if planned and state.status in OPEN
-            else (),
+            approvals=_describe_approvals(planned, status, index, names) if is_open else (),
             gate=gate.describe(codes.get(index, ())) if gate else "",
-            transaction=None if state.status in OPEN else transactions.get(index),
+            transaction=None if is_open else transactions.get(index),
         )
 
     sections = tuple(phase(PhaseIndex(index), state) for index, state in enumerate(states))
-    denials = [
-        row.reason == Reason.EVENT_UNSEEN.summary for last in remembered[-1:] for row in last.chart.rows
-    ]
-    stuck = [index for index in failing if not (definition and definition.phases[index].is_stream)]
     return ExecutionPage(
         execution_id=execution.execution_id,
         name=name,
@@ -233,7 +218,7 @@ def execution_page(
         execution=execution,
         payload=decode_payload(execution.payload, authored),
         event=decode_event_payload(execution.payload),
-        is_event_confirmed=is_event_confirmed(execution, denials),
+        is_event_confirmed=is_event_confirmed(execution, _list_event_denials(remembered)),
         names=authored,
         started=started,
         ended=ended,
@@ -241,8 +226,49 @@ def execution_page(
         graph=build_phase_graph(definition, states) if definition else None,
         version=version,
         release=release_label(definition),
-        failing=tuple(section for section in sections if section.index in stuck),
+        failing=_select_failing(sections, failing, definition),
     )
+
+
+def _name_phase(index: PhaseIndex, planned: PhaseDefinition | None, attempts: Sequence[AttemptView]) -> str:
+    if planned:
+        return planned.name
+    if attempts:
+        return str(attempts[0].status["name"])
+    return f"phase {index}"
+
+
+def _find_start_failure(execution: ExecutionState, events: Events, index: PhaseIndex) -> Reason | None:
+    if execution.phase(index).status is not PhaseStatus.FAILED:
+        return None
+    errors = [
+        event.error for _, event in events if isinstance(event, PhaseFailed) and event.phase_index == index
+    ]
+    return reason_for_failed_start(errors[-1]) if errors else None
+
+
+def _describe_approvals(
+    planned: PhaseDefinition | None, status: Mapping[str, Any], index: PhaseIndex, names: OperatorNames
+) -> tuple[str, ...]:
+    if planned is None:
+        return ()
+    approvals = approval_states(planned, parse_approvals(status["approvals"], index))
+    return tuple(approval.describe(names.given) for approval in approvals)
+
+
+def _list_event_denials(remembered: Sequence[AttemptView]) -> list[bool]:
+    """Return, for each operator in the latest attempt's chart, whether it denies having seen the starting event."""
+    if not remembered:
+        return []
+    return [row.reason == Reason.EVENT_UNSEEN.summary for row in remembered[-1].chart.rows]
+
+
+def _select_failing(
+    sections: Sequence[PhaseSection], failing: Collection[PhaseIndex], definition: WorkflowDefinition | None
+) -> tuple[PhaseSection, ...]:
+    """Return the sections of the phases whose quorum is failing, other than streams."""
+    stuck = [index for index in failing if not (definition and definition.phases[index].is_stream)]
+    return tuple(section for section in sections if section.index in stuck)
 
 
 def phase_states(

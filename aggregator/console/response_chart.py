@@ -3,7 +3,7 @@
 Positions are fractions from 0 to 1, so the chart scales to any screen without scaling its text.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, groupby
 from operator import add
@@ -127,23 +127,76 @@ class ResponseChart:
         return tuple(sorted(self.rows, key=lambda row: -row.share)[:MAX_ROWS])
 
 
+@dataclass(frozen=True, slots=True)
+class _TimeAxis:
+    """The chart's time axis, in seconds since the attempt opened."""
+
+    began_s: float
+    length_s: float
+
+    def position(self, at_s: float) -> float:
+        return min(1.0, max(0.0, (at_s - self.began_s) / self.length_s))
+
+
+@dataclass(frozen=True, slots=True)
+class _PlacedResponses:
+    """The positions of a slot's responses on the time axis."""
+
+    marks: dict[Address, list[ResponseMark]]
+    """The markers of the operators with the most stake, oldest first."""
+    observed: dict[Address, float]
+    """The position of each operator's first observation."""
+    signed: list[dict[Address, float]]
+    """For each result, the position of each signer's first signature."""
+
+
 def build_chart(
     phase: Snapshot, counted: WeightedResponses, names: OperatorNames, planned: PhaseDefinition | None = None
 ) -> ResponseChart:
     """Build the response chart of the attempt's current slot. `counted` holds that slot's responses and their stake."""
     responses = [response for response in phase["answers"] if response["tick"] == phase["tick"]]
+    steps = _list_steps(phase)
+    axis = _fit_axis(phase, [response["at_s"] for response in responses], steps.values())
+    placed = _place_responses(responses, counted, axis)
+    rows = tuple(
+        _operator_row(operator, counted, placed.marks.get(operator, ()), names, bool(phase["tick"]), planned)
+        for operator, answer in counted.answers.by_operator.items()
+        if operator in placed.marks or answer.problem or not answer.signed
+    )
+    return ResponseChart(
+        scale=tuple(_axis_labels(axis.length_s)),
+        steps=tuple(Label(axis.position(at_s), step) for step, at_s in steps.items()),
+        stake=tuple(_stake_curve(counted, since) for since in placed.signed),
+        observed=_stake_curve(counted, placed.observed),
+        rows=rows,
+        operators=len(counted.weights),
+        is_waiting=phase["is_waiting"],
+    )
+
+
+def _list_steps(phase: Snapshot) -> dict[str, float]:
+    """Return the time of each step that the chart marks."""
     # In a CONTINUOUS phase the recorded steps belong to the first tick, so omit them.
-    steps = phase["journey"] if phase["ticks"] is None else {}
-    steps = [(steps[step], step) for step in STEPS if step in steps]
-    # A tick or series starts long after the phase opened, so start the axis at its first response.
-    began = 0.0 if phase["ticks"] is None else min((response["at_s"] for response in responses), default=0.0)
-    latest = max([response["at_s"] for response in responses] + [at for at, _ in steps], default=began)
-    waited_s = phase["open_s"] if phase["is_waiting"] and phase["ticks"] is None else 0.0
-    length_s = max(MIN_AXIS_S, (latest - began) * MARGIN, waited_s)
+    if phase["ticks"] is not None:
+        return {}
+    return {step: phase["journey"][step] for step in STEPS if step in phase["journey"]}
 
-    def position(at_s: float) -> float:
-        return min(1.0, max(0.0, (at_s - began) / length_s))
 
+def _fit_axis(phase: Snapshot, responses_s: Sequence[float], steps_s: Iterable[float]) -> _TimeAxis:
+    if phase["ticks"] is None:
+        began_s = 0.0
+        waited_s = phase["open_s"] if phase["is_waiting"] else 0.0
+    else:
+        # A tick or series starts long after the phase opened, so start the axis at its first response.
+        began_s = min(responses_s, default=0.0)
+        waited_s = 0.0
+    latest_s = max((*responses_s, *steps_s), default=began_s)
+    return _TimeAxis(began_s, max(MIN_AXIS_S, (latest_s - began_s) * MARGIN, waited_s))
+
+
+def _place_responses(
+    responses: Sequence[Mapping[str, Any]], counted: WeightedResponses, axis: _TimeAxis
+) -> _PlacedResponses:
     numbers = {
         (short_hash(result.result), result.round): number for number, result in enumerate(counted.results)
     }
@@ -151,39 +204,24 @@ def build_chart(
         counted.weights, key=lambda operator: -counted.min_stake_share(counted.weights[operator])
     )[:MAX_ROWS]
     marks: dict[Address, list[ResponseMark]] = {operator: [] for operator in heaviest}
-    seen: dict[Address, float] = {}
+    observed: dict[Address, float] = {}
     # Signers with no recorded time are counted from the start.
     signed = [dict.fromkeys(signers, 0.0) for signers in counted.results.values()]
     # Iterate newest first, so that each operator's earliest response is the one that remains.
     for response in reversed(responses):
-        operator, x, kind = (
-            Address.parse(response["operator"]),
-            position(response["at_s"]),
-            ResponseKind(response["said"]),
-        )
+        operator = Address.parse(response["operator"])
+        x = axis.position(response["at_s"])
+        kind = ResponseKind(response["said"])
         number = numbers.get((response["about"], response["round"])) if kind is ResponseKind.SIGNED else None
         if kind is ResponseKind.OBSERVED:
-            seen[operator] = x
+            observed[operator] = x
         elif number is not None and operator in signed[number]:
             signed[number][operator] = x
         if operator in marks:
-            text = _describe_response(response, number, began)
+            text = _describe_response(response, number, axis.began_s)
             is_waiting = response["about"] in WAITING_CODES
             marks[operator].insert(0, ResponseMark(x, kind, number, text, is_waiting))
-    rows = tuple(
-        _operator_row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]), planned)
-        for operator, answer in counted.answers.by_operator.items()
-        if operator in marks or answer.problem or not answer.signed
-    )
-    return ResponseChart(
-        tuple(_axis_labels(length_s)),
-        tuple(Label(position(at), step) for at, step in steps),
-        tuple(_stake_curve(counted, since) for since in signed),
-        _stake_curve(counted, seen),
-        rows,
-        len(counted.weights),
-        phase["is_waiting"],
-    )
+    return _PlacedResponses(marks, observed, signed)
 
 
 def _describe_response(answer: Mapping[str, Any], number: int | None, began: float) -> str:
