@@ -17,8 +17,9 @@ from typing import Any
 
 import structlog
 
-from aggregator.api.server import serve_public_streams, serve_status
-from aggregator.api.stream_routes import StreamReaders
+from aggregator.api.public_streams import serve_public_streams
+from aggregator.api.server import serve_status
+from aggregator.api.stream_readers import StreamReaders
 from aggregator.api.table_routes import TableRoutes
 from aggregator.approvals import Approvals
 from aggregator.attempt.terms import AttemptContext

@@ -1,4 +1,4 @@
-"""The aggregator's HTTP status API, and its public port for streams.
+"""The aggregator's HTTP status API.
 
 In addition to the routes that every node serves (`hourglass.monitoring.status_server`), it provides:
 
@@ -14,17 +14,16 @@ Extensions add their own routes.
 """
 
 import json
-import socket
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from http import HTTPStatus
 
 from aiohttp import web
 
-from aggregator.api.stream_routes import StreamReaders, StreamRoutes
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.stream_routes import StreamRoutes
 from aggregator.api.table_routes import TableRoutes
 from aggregator.approvals import Approvals
-from aggregator.config import PublicStreamsConfig
 from aggregator.console.routes import Console
 from aggregator.status.status_report import NodeReport
 from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
@@ -32,29 +31,13 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.status_server import (
-    MAX_CONNECTIONS,
-    Listener,
-    RequestHandler,
     large_json_response,
     reject_dns_rebinding,
-    serve_application,
     serve_status_api,
 )
 from hourglass.reasons import Reason
 from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
-from hourglass.runtime.open_files import NODE_FILES, raise_open_file_limit
-from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex
-
-SEND_BUFFER_BYTES = 64 * 1024
-"""The kernel's buffer for each connection. By default, it grows to megabytes for a reader that has stalled."""
-ACCEPT_PAUSE_S = 0.002
-"""The pause after each new connection, so that a burst of connections waits in the kernel and delays no tick."""
-PREFLIGHT = {
-    "Access-Control-Allow-Methods": "GET",
-    "Access-Control-Allow-Headers": "Last-Event-ID, Cache-Control",
-    "Access-Control-Max-Age": "86400",
-}
 
 
 @asynccontextmanager
@@ -160,78 +143,3 @@ def _parse_approval(body: str) -> tuple[PhaseIndex, bytes]:
     raise web.HTTPBadRequest(
         text='Invalid request body: expected {"phase": <phase index>, "approval": <hex-encoded signature>}.'
     )
-
-
-@asynccontextmanager
-async def serve_public_streams(
-    readers: StreamReaders, config: PublicStreamsConfig | None, tables: TableRoutes | None = None
-) -> AsyncIterator[int | None]:
-    """Serve the stream routes for the duration of the context, and yield the port, or None without `config`.
-
-    The port has its own connection limit, so readers cannot displace health probes, Prometheus or the console.
-
-    Raises ConfigError(INVALID_CONFIG) if the address cannot be bound, or the process may not open enough files.
-    """
-    if config is None:
-        yield None
-        return
-    max_connections = config.max_readers + MAX_CONNECTIONS
-    _allow_open_files(max_connections + NODE_FILES)
-    routes = StreamRoutes(readers, config.max_readers, is_public=True)
-
-    async def preflight(_: web.Request) -> web.Response:
-        await readers.take_turn()
-        return web.Response(status=204, headers=PREFLIGHT)
-
-    async def not_found(_: web.Request) -> web.Response:
-        await readers.take_turn()
-        return web.json_response({"error": "This port serves only GET /streams/… and /tables/…"}, status=404)
-
-    @web.middleware
-    async def refuse_others(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
-        if not request.body_exists:
-            return await (handler if request.match_info.http_exception is None else not_found)(request)
-        # No turn is awaited, because the body would be parsed in the meantime.
-        response = web.json_response({"error": "This port accepts no request body."}, status=413)
-        response.force_close()
-        return response
-
-    application = web.Application(middlewares=[refuse_others])
-    for path, handler in routes.handlers():
-        application.add_routes([web.get(path, handler, allow_head=False), web.options(path, preflight)])
-    if tables is not None:
-        application.router.add_get(TABLE_ROUTE, tables.handler(readers.take_turn), allow_head=False)
-    application.on_response_prepare.append(_prepare_response)
-    listener = Listener(
-        "public_streams",
-        config,
-        max_connections,
-        routes.subscribers,
-        linger_s=0,
-        accept_pause_s=ACCEPT_PAUSE_S,
-        cancels_handlers=True,
-    )
-    async with serve_application(application, listener) as port:
-        try:
-            yield port
-        finally:
-            readers.close()
-
-
-async def _prepare_response(request: web.Request, response: web.StreamResponse) -> None:
-    # The same header for every origin lets a CDN keep one copy.
-    response.headers["Access-Control-Allow-Origin"] = "*"
-    response.headers["X-Content-Type-Options"] = "nosniff"
-    response.headers.setdefault("Cache-Control", "no-store")
-    if (connection := request.get_extra_info("socket")) is not None:
-        with suppress(OSError):  # The connection may have just been closed.
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-
-
-def _allow_open_files(needed: int) -> None:
-    if (allowed := raise_open_file_limit(needed)) < needed:
-        detail = (
-            f"`public_streams.max_readers` needs {needed:,} open files, but the process may open {allowed:,}. "
-            "Lower the setting, or raise the limit with `ulimit -n` or systemd's LimitNOFILE."
-        )
-        raise invalid_config_error(detail)

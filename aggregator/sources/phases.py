@@ -1,8 +1,7 @@
 """The work source for workflow phases, which builds execution state from `WorkflowStateMachine` events."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,6 +11,11 @@ from aggregator.leader_rotation import LeaderRotation
 from aggregator.sending.sponsorship import Initiators, SponsorshipResolver
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
+from aggregator.sources.stream_hints import (
+    Hint,
+    StreamHints,
+    list_stored_hints,
+)
 from hourglass.bus.port import Bus
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import inputs_hash
@@ -20,8 +24,7 @@ from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.executions.results import dependency_results, read_open_attempt
 from hourglass.chain.port import Block, Chain
-from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import BusError, ChainError, DecodeError
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, PhaseEnd, PhaseStarted
@@ -38,10 +41,7 @@ from hourglass.workflow.identifiers import (
     TxHash,
     WorkflowId,
 )
-from hourglass.workflow.limits import MAX_PHASES
 from hourglass.workflow.phases import PLANS
-from messages.subjects import PHASES, VERB_OF, Subject
-from messages.types import TickCertificate
 
 MAX_ENDED = 10_000
 """Maximum number of ended executions that are kept in memory for the console."""
@@ -52,81 +52,8 @@ Inputs = tuple[bytes, tuple[tuple[PhaseIndex, bytes | None], ...], bytes | None]
 """A phase's inputs: the payload, its dependencies' results, and its trigger data."""
 AttemptStart = tuple[ChainTime, tuple[Address, ...]]
 """An attempt's start time and its aggregator allowlist."""
-READ_INTERVAL_S = 0.1
-"""Pause after each read. It limits what false hints cost, together with the end of the backfill."""
-MAX_OPERATORS = 1_024
-MAX_HINTS_PER_OPERATOR = 64
-MAX_CHECKED = 4_096
 REFILL_INTERVAL_S = 5.0
 """Pause before more of the bus's hints are queued. Checking a full queue takes longer."""
-
-Hint = tuple[ExecutionId, PhaseIndex]
-"""A phase that may be a running stream."""
-
-
-async def list_stored_hints(bus: Bus) -> list[Hint]:
-    """Return the phases whose tick certificates the bus stores, or nothing if the bus fails.
-
-    Phases with the most and the fewest certificates alternate. A stream has many after a short outage, and only its
-    samples after a long one. The order affects only the delay, because every hint is checked.
-    """
-    try:
-        counts = await bus.count_by_subject(PHASES.name, f"{VERB_OF[TickCertificate]}.>")
-    except BusError:
-        return []
-    hints = []
-    ranked = sorted(counts, key=counts.__getitem__)
-    for text in dict.fromkeys(text for pair in zip(reversed(ranked), ranked, strict=True) for text in pair):
-        with suppress(DecodeError):
-            subject = Subject.parse(text)
-            if len(subject.execution_id) == 32 and 0 <= subject.phase_index < MAX_PHASES:
-                hints.append((subject.execution_id, subject.phase_index))
-    return hints
-
-
-@dataclass(slots=True)
-class StreamHints:
-    """The phases that operators or the bus have named. They take turns, so that none can delay the others.
-
-    They reveal running streams that began before the events that this node has read. Agents observe every tick without
-    a request, so their responses name each running stream. If the agents have restarted too, the subjects of the stored
-    tick certificates name it. Both are only hints: the attempt is read from the contract.
-    """
-
-    _waiting: BoundedCache[Address, dict[Hint, None]] = field(
-        default_factory=lambda: BoundedCache(MAX_OPERATORS)
-    )
-    _checked: BoundedCache[Hint, bool] = field(default_factory=lambda: BoundedCache(MAX_CHECKED))
-    _has_hints: asyncio.Event = field(default_factory=asyncio.Event)
-
-    def add(self, operator: Address, hint: Hint) -> None:
-        """Queue a phase that an operator has named. The bus's hints use the zero address."""
-        hints = self._waiting.get(operator, {})
-        if hint not in self._checked and len(hints) < MAX_HINTS_PER_OPERATOR:
-            self._waiting[operator] = hints | {hint: None}
-            self._has_hints.set()
-
-    def clear(self) -> None:
-        """Forget all hints, because the history is read again."""
-        self._waiting.clear()
-        self._checked.clear()
-
-    async def check_all(self, check: Callable[[Hint], Awaitable[None]]) -> None:
-        """Call `check` for each hint until cancelled. After a ChainError, the next tick or refill repeats it."""
-        while True:
-            if not self._waiting:
-                self._has_hints.clear()
-                await self._has_hints.wait()
-                continue
-            operator = next(iter(self._waiting))
-            hint, *others = self._waiting.pop(operator)
-            if others:
-                self._waiting[operator] = dict.fromkeys(others)
-            if hint not in self._checked:
-                with suppress(ChainError):
-                    await check(hint)
-                    self._checked[hint] = True
-                await asyncio.sleep(READ_INTERVAL_S)
 
 
 @dataclass(slots=True)

@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 from simulation.test_stream_payments import Plant, skip, stall, wrap
 
-from aggregator.extensions.fees.payouts import CorrectionWork, PayoutWork
+from aggregator.extensions.fees.corrections import CorrectionWork
+from aggregator.extensions.fees.lock_refunds import LockRefundWork
+from aggregator.extensions.fees.payouts import PayoutWork
 from aggregator.extensions.fees.record_store import MemoryStore
-from aggregator.extensions.fees.recounts import LockRefundWork, RecountWork
+from aggregator.extensions.fees.recounts import RecountWork
 from hourglass.devtools.simulator import simulate as simulation
 from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork
 from hourglass.devtools.simulator.oracle.vault import PAYOUT_WEI, least_earnings

@@ -17,7 +17,7 @@ from simulation.test_templates_on_ethereum import (
     shorten_stream,
 )
 
-from aggregator.extensions.services.console_sources import MAX_SHOWN
+from aggregator.extensions.services.console_listing import MAX_SHOWN
 from aggregator.node import AggregatorNode
 from hourglass import Context, Workflow, moved_by
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow

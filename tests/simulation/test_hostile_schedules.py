@@ -9,7 +9,8 @@ import pytest
 from simulation.keeper_network import Run, keeper, simulate
 
 from aggregator import node as aggregator_node
-from aggregator.extensions.schedules.jobs.forecasts import Forecasts, RenewalFunds
+from aggregator.extensions.schedules.jobs.forecasts import Forecasts
+from aggregator.extensions.schedules.jobs.renewal_funds import RenewalFunds
 from aggregator.extensions.schedules.jobs.starts import StartWork
 from aggregator.streams.tables import StreamTables
 from aggregator.tables.outlook import TableOutlook

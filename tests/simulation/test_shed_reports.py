@@ -15,7 +15,7 @@ from simulation.virtual_http import on_virtual_time_with_http
 
 from aggregator.admission.control import Admission
 from aggregator.attempt.presence import Presence
-from aggregator.extensions.delivery.audit.job import Witness
+from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.extensions.fees.records import FeeRecords
 from aggregator.extensions.fees.tick_recorder import TickRecorder
 from aggregator.work.ticking_streams import TickingStreams

@@ -13,7 +13,8 @@ from simulation.console_visitor import badges_of, text_of, visit_console
 from simulation.keeper_network import Run
 from simulation.watch_network import change_target, read_verdict, simulate_watch, target_of, until
 
-from aggregator.extensions.delivery.audit.job import FeedAuditWork, Witness
+from aggregator.extensions.delivery.audit.job import FeedAuditWork
+from aggregator.extensions.delivery.audit.witness import Witness
 from hourglass import Call
 from hourglass.certificate.certification import decode_certificate
 from hourglass.chain.transactions.pricing import reimbursable_price

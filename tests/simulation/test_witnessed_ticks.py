@@ -2,8 +2,8 @@
 
 import asyncio
 
-from aggregator.extensions.delivery.audit.job import Witness
 from aggregator.extensions.delivery.audit.tick_record import Verdict
+from aggregator.extensions.delivery.audit.witness import Witness
 from hourglass.devtools.bench.distant_network import Distances, run_distant_network
 from hourglass.extensions.delivery.contracts.feed_events import FeedValue
 from hourglass.testing.virtual_time import run_simulated

@@ -20,7 +20,8 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
-from aggregator.api.stream_routes import StreamReaders, StreamRoutes
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.stream_routes import StreamRoutes
 from hourglass import Workflow
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.ecdsa import address_of

@@ -11,7 +11,8 @@ from prometheus_client.metrics_core import Metric as Family
 from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.delivery.audit.feed_logs import FeedLogs
-from aggregator.extensions.delivery.audit.job import FeedAuditWork, Witness
+from aggregator.extensions.delivery.audit.job import FeedAuditWork
+from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.extensions.delivery.console_notes import describe_deliveries, describe_feeds
 from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 from prometheus_client.metrics_core import Metric as Family
 
+from aggregator.extensions.delivery.audit.findings import Finding
 from aggregator.extensions.delivery.audit.job import FeedAuditWork
-from aggregator.extensions.delivery.audit.tick_record import Finding
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.reports import ReportWork
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork

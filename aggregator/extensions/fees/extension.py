@@ -13,13 +13,15 @@ from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.fees import calls
 from aggregator.extensions.fees.attendance import Attendance
 from aggregator.extensions.fees.calls import CloseBill, CorrectPeriod, SettlePeriod
+from aggregator.extensions.fees.corrections import CorrectionWork
 from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import SettlementWork
+from aggregator.extensions.fees.lock_refunds import LockRefundWork
 from aggregator.extensions.fees.metrics import overdue_family
-from aggregator.extensions.fees.payouts import CorrectionWork, PayoutWork
+from aggregator.extensions.fees.payouts import PayoutWork
 from aggregator.extensions.fees.record_store import RecordStore
 from aggregator.extensions.fees.records import FeeRecords
-from aggregator.extensions.fees.recounts import LockRefundWork, RecountWork
+from aggregator.extensions.fees.recounts import RecountWork
 from aggregator.extensions.fees.tick_recorder import TickRecorder
 from aggregator.extensions.fees.vault_watch import VaultWatch
 from aggregator.leader_rotation import LeaderRotation

@@ -1,21 +1,21 @@
 """The aggregator extension that starts scheduled executions and collects the payments for them."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.console.node_data import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.schedules.console_pages import SchedulePages
-from aggregator.extensions.schedules.jobs.forecasts import RenewalFunds, ScheduleNeeds
 from aggregator.extensions.schedules.jobs.payments import PaymentWork
 from aggregator.extensions.schedules.jobs.pending_actions import PendingActions
+from aggregator.extensions.schedules.jobs.renewal_funds import RenewalFunds
 from aggregator.extensions.schedules.jobs.renewals import RenewalWork
 from aggregator.extensions.schedules.jobs.starts import StartWork
+from aggregator.extensions.schedules.jobs.table_needs import ScheduleNeeds
 from aggregator.extensions.schedules.metrics import schedule_metric_families
-from aggregator.sending.sponsorship import read_bool_with_timeout
+from aggregator.extensions.schedules.sponsorship import classify_start_sponsor
 from hourglass.chain.calls import Call
-from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules, StartOccurrence
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts, RenewStream
@@ -109,25 +109,3 @@ def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
         authorization=core.source.causes.authorization,
         poll_interval_s=core.config.chain.poll_interval_s,
     )
-
-
-async def classify_start_sponsor(
-    authorization: Authorization, find_schedule: Callable[[Address], ScheduleOverview | None], call: Call
-) -> TransactionCause | None:
-    """Return the sponsor category of a scheduled start, or None for any other call."""
-    if not isinstance(call, StartOccurrence):
-        return None
-    schedule = find_schedule(call.to)
-    # Anyone can create a schedule for an unregistered workflow and name any account as its creator.
-    if (
-        schedule is not None
-        and schedule.is_registered
-        and (
-            schedule.is_creator_owned
-            or await read_bool_with_timeout(
-                authorization.has_authorized_any(schedule.creator, call.to, schedule.owner)
-            )
-        )
-    ):
-        return TransactionCause.CREATOR
-    return TransactionCause.PAYING_STRANGER if call.is_paid else TransactionCause.STRANGER

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.extensions.schedules.jobs.forecasts import LowAccount
+from aggregator.extensions.schedules.jobs.renewal_funds import LowAccount
 from aggregator.extensions.schedules.jobs.renewals import DueRenewal
 from aggregator.extensions.schedules.jobs.starts import StartWork
 from aggregator.metrics import COUNTER, GAUGE, define_metric

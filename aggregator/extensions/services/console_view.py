@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from aggregator.console.formats import DisplayState, Icon
-from aggregator.extensions.services.console_sources import ServiceKey
+from aggregator.extensions.services.console_listing import ServiceKey
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.services.activity import DayActivity
 from hourglass.extensions.services.health import ServiceHealth, ServiceState

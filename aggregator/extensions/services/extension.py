@@ -5,13 +5,9 @@ from pathlib import Path
 
 from aggregator.console.node_data import ConsoleData, ConsoleSection
 from aggregator.extension import Extension, NodeCore
-from aggregator.extensions.services.console_sources import (
-    OpenSources,
-    Reading,
-    ServiceKey,
-    ServiceReadings,
-    list_services,
-)
+from aggregator.extensions.services.console_listing import ServiceKey, list_services
+from aggregator.extensions.services.console_readings import Reading, ServiceReadings
+from aggregator.extensions.services.console_sources import OpenSources
 from aggregator.extensions.services.console_view import ServiceCard, build_card
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.activity import DayActivity

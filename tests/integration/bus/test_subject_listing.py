@@ -7,7 +7,7 @@ import pytest
 from support.servers.secured_bus import ALICE, SET, agent, aggregator, cluster, response_subject, secured_bus
 from support.waiting import TIMEOUT_S
 
-from aggregator.sources.phases import list_stored_hints
+from aggregator.sources.stream_hints import list_stored_hints
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import MAX_LISTED_SUBJECTS
 from hourglass.workflow.identifiers import Address

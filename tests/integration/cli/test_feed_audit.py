@@ -15,8 +15,10 @@ from support.guides.saved_launches import SavedLaunches
 from support.waiting import TIMEOUT_S
 
 from aggregator.extensions.delivery.audit.feed_logs import READS_PER_BLOCK, FeedLogs
-from aggregator.extensions.delivery.audit.job import FeedAuditWork, Witness
-from aggregator.extensions.delivery.audit.tick_record import Findings, Run
+from aggregator.extensions.delivery.audit.findings import Findings
+from aggregator.extensions.delivery.audit.job import FeedAuditWork
+from aggregator.extensions.delivery.audit.tick_record import Run
+from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.extensions.delivery.metrics import audit_metric_families
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import Streams

@@ -20,8 +20,8 @@ from structlog.testing import capture_logs
 from support.guides.saved_launches import SavedLaunches
 
 from aggregator.extensions.delivery.audit import feed_logs, job
-from aggregator.extensions.delivery.audit.feed_logs import RuntimeTemplate
-from aggregator.extensions.delivery.audit.job import MAX_CERTIFICATES
+from aggregator.extensions.delivery.audit.genuine_feeds import RuntimeTemplate
+from aggregator.extensions.delivery.audit.proof_search import MAX_CERTIFICATES
 from aggregator.extensions.delivery.audit.tick_record import RETENTION_S, TickRecord
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints import lag

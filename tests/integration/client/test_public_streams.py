@@ -19,8 +19,8 @@ from support import samples
 from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.api import stream_routes
-from aggregator.api.server import serve_public_streams
-from aggregator.api.stream_routes import StreamReaders
+from aggregator.api.public_streams import serve_public_streams
+from aggregator.api.stream_readers import StreamReaders
 from aggregator.config import PublicStreamsConfig
 from aggregator.streams.history import StreamAddress, StreamHistory
 from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams

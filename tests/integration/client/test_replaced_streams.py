@@ -14,8 +14,8 @@ from support import samples
 from support.pacing import skip_time
 from support.waiting import TIMEOUT_S, eventually
 
-from aggregator.api.server import serve_public_streams
-from aggregator.api.stream_routes import StreamReaders
+from aggregator.api.public_streams import serve_public_streams
+from aggregator.api.stream_readers import StreamReaders
 from aggregator.config import PublicStreamsConfig
 from aggregator.streams import latest as streams
 from aggregator.streams import tables as stream_tables

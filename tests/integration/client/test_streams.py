@@ -19,7 +19,8 @@ from support.servers.web_server import listening
 from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
 
-from aggregator.api.stream_routes import StreamReaders, StreamRoutes
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.stream_routes import StreamRoutes
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.streams.latest import Streams

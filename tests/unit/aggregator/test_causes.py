@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aggregator.extensions.delivery.sponsorship import classify_delivery_sponsor
-from aggregator.extensions.schedules.extension import classify_start_sponsor
+from aggregator.extensions.schedules.sponsorship import classify_start_sponsor
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.sending.sponsorship import SponsorshipResolver
 from aggregator.sources.phases import PhaseSource

@@ -16,8 +16,9 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import ResponseTimes, StepTimes
 from aggregator.metrics import ABSENCE_LIFE_S, MIN_PHASE_SAMPLES, PARTICIPATION_WINDOW
 from aggregator.sending.account_balance import AccountBalance
+from aggregator.status.participation import operator_table_metrics, participation_metrics
 from aggregator.status.phases_at_risk import open_phase_metrics
-from aggregator.status.status_report import NodeReport, operator_table_metrics, participation_metrics
+from aggregator.status.status_report import NodeReport
 from aggregator.tables.outlook import IDLE_AFTER_S, list_running_needs
 from aggregator.work.phases import CLOSED_SESSION_TTL_S, MAX_CLOSED_SESSIONS, PhaseWork
 from hourglass.certificate.operator_table import OperatorTable
@@ -154,7 +155,7 @@ def test_a_set_that_is_seldom_asked_is_judged_however_busy_another_is() -> None:
 
 
 def test_a_set_full_of_operators_takes_no_room_from_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("aggregator.status.status_report.MAX_OPERATORS", 5)
+    monkeypatch.setattr("aggregator.status.participation.MAX_OPERATORS", 5)
     over = [worked(table(), EVERYBODY), worked(table(SELDOM, members=4), (0,))] * MIN_PHASE_SAMPLES
     assert len(told(over)["operator_participation_ratio"]) == 4
     assert len(told(over)["participating_stake_ratio"]) == 2

@@ -1,25 +1,23 @@
-"""Polls one chain for the events of every contract that claims to be a feed, and recognizes genuine feeds.
+"""Polls one chain for the events of every contract that claims to be a feed.
 
 The query names no address, because nothing registers a pull-only feed. For that reason, and because nodes follow no
 events on destination chains, it cannot share the event dispatcher's request.
 """
 
-import re
 from collections import deque
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import partial
 
 import structlog
 
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.client import EvmChain
-from hourglass.chain.contracts.builds import builds_of
 from hourglass.chain.encoding.decoding import decode_chain_logs
 from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
-from hourglass.chain.port import Block, Chain, ChainLog
+from hourglass.chain.port import Block, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import (
@@ -44,15 +42,6 @@ MAX_NEW_FEEDS = 20
 MAX_EMITTERS = 8_192
 RECHECK_POLLS = 20
 """The polls after which a failed query without addresses, and a contract that seemed to be no feed, are tried again."""
-STREAM_FEEDS = ("StreamFeed", "StreamFeedWithLimits", "GuardedStreamFeed", "KeyedFeed", "StreamForwarder")
-VERIFIER_VIEWS = ("verifier", "ecdsaVerifier")
-"""The state machine's views. EigenLayer's verifiers have the same address on every chain."""
-RUNTIME_START = re.compile(rb"(?<=\xf3\xfe)\x60\x80\x60\x40")
-"""Matches after the constructor's RETURN and INVALID."""
-WRITE = re.compile(rb"\x61(..)\x01\x52", re.DOTALL)
-"""PUSH2 offset, ADD, MSTORE: solc's constructor writes an immutable to one place in the runtime code."""
-IMMUTABLE = re.compile(rb"(?:\x81\x81\x61..\x01\x52)*\x61..\x01\x52", re.DOTALL)
-"""Matches all writes of one immutable. Each write but the last begins with DUP2, DUP2."""
 
 log = structlog.get_logger(__name__)
 
@@ -173,61 +162,3 @@ class FeedLogs:
                 self._others[emitter] = None
             else:
                 self._feeds[emitter] = identity
-
-
-@dataclass(frozen=True, slots=True)
-class RuntimeTemplate:
-    """A build's runtime code, with the offsets at which each immutable occurs."""
-
-    code: bytes
-    immutables: tuple[tuple[int, ...], ...]
-
-    @classmethod
-    def from_creation_code(cls, creation_code: bytes) -> "RuntimeTemplate":
-        """Split the creation code of a contract that creates no other. An unknown layout matches no deployment."""
-        start = found.start() if (found := RUNTIME_START.search(creation_code)) else 0
-        writes = IMMUTABLE.findall(creation_code[:start])
-        offsets = (tuple(map(int.from_bytes, WRITE.findall(each))) for each in writes)
-        return cls(creation_code[start:], tuple(offsets))
-
-    def matches(self, code: bytes) -> bool:
-        """Return True if this is the build's code, and each immutable has the same value wherever it occurs.
-
-        Ignoring the immutables would accept a contract whose getter returns the real verifier while it calls another.
-        """
-        if len(code) != len(self.code):
-            return False
-        expected = bytearray(self.code)
-        for offsets in self.immutables:
-            for offset in offsets:
-                expected[offset : offset + WORD_BYTES] = code[offsets[0] : offsets[0] + WORD_BYTES]
-        return expected == code
-
-
-@cache
-def feed_templates() -> tuple[RuntimeTemplate, ...]:
-    """Return the templates of every known build of a stream feed."""
-    builds = (build for name in STREAM_FEEDS for build in builds_of(name))
-    return tuple(RuntimeTemplate.from_creation_code(build.contract.bytecode) for build in builds)
-
-
-async def is_genuine(
-    source_chain: Chain, chain: EvmChain, feed: Address, identity: FeedIdentity, block: BlockNumber
-) -> bool:
-    """Return True if the feed's events in this block prove a certificate for `identity`. Raises ChainError.
-
-    Forgers choose their transaction, so they can hide its certificate from any search. They cannot change the feed's
-    code. The feed's policy and storage need no check, because they can only make the feed reject a value.
-    """
-    code = await chain.code(feed)
-    if not any(template.matches(code) for template in feed_templates()):
-        return False
-    (verifier,) = await chain.call_views([build_view_call(feed, "verifier")])
-    views = [build_view_call(identity.source.state_machine, view) for view in VERIFIER_VIEWS]
-    if not verifier or verifier not in await source_chain.call_views(views):
-        return False
-    # The cached identity may be that of other code, which a reorg or SELFDESTRUCT has removed from this address.
-    if await read_identity(chain, feed) != identity:
-        return False
-    # A constructor can emit any event, and then return a feed's code.
-    return await chain.code(feed, block - 1) == code

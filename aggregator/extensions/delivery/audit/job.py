@@ -9,41 +9,30 @@ certificate authenticates the event of an unknown contract.
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Iterable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import islice
 from math import ceil
 from typing import Any
 
 import structlog
 
-from aggregator.attempt.events import Decision
-from aggregator.attempt.terms import AttemptContext
-from aggregator.extensions.delivery.audit.feed_logs import FeedLogs, is_genuine
+from aggregator.extensions.delivery.audit.feed_logs import FeedLogs
+from aggregator.extensions.delivery.audit.findings import ALERT_S, Finding, Findings
+from aggregator.extensions.delivery.audit.genuine_feeds import is_genuine
+from aggregator.extensions.delivery.audit.proof_search import (
+    ProofSearch,
+    is_invented,
+)
 from aggregator.extensions.delivery.audit.tick_record import (
-    ALERT_S,
-    MAX_STREAMS,
     RETENTION_S,
-    Finding,
-    Findings,
-    Run,
-    TickRecord,
     Verdict,
 )
-from aggregator.streams.latest import Streams
+from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.work.base import Work
 from hourglass.bls.curve import Backend
-from hourglass.certificate.certification import signers_of
-from hourglass.certificate.slots import ObservationSlot
-from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick, find_ticks
-from hourglass.chain.client import EvmChain
-from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate, find_certificates
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.common.amounts import format_units
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import (
     FeedIdentity,
@@ -52,22 +41,13 @@ from hourglass.extensions.delivery.contracts.feed_events import (
     find_streams,
     lower_to_feed,
     read_versions,
-    values_in,
 )
-from hourglass.reasons import RETRYABLE_RPC_REASONS
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
     BlockNumber,
-    ChainId,
-    ReferenceTimestamp,
-    Tick,
     TxHash,
 )
-from hourglass.workflow.streams.keyed.tree import KeyedTree
-from hourglass.workflow.streams.latest import StreamValue
-from hourglass.workflow.streams.series import decode_continuous_metadata
-from messages.types import Attestation
 
 POLL_INTERVAL_S = 30
 MAX_CLOCK_LEAD_S = 60
@@ -83,78 +63,6 @@ MAX_VALUES = 40_000
 MAX_SETTLED = 20_000
 
 log = structlog.get_logger(__name__)
-MAX_CALLDATA_BYTES = 2**18
-"""Maximum number of bytes that are searched in a transaction's calldata, and again in its trace."""
-MAX_PROOFS = 128
-"""Maximum number of calls that are searched there, and of proofs that are decoded in each."""
-MAX_CERTIFICATES = 8
-"""Maximum number of certificates that are verified there."""
-
-
-class Witness:
-    """Records the ticks of every stream that a feed can accept. `attempts` lists the node's recent sessions."""
-
-    def __init__(self, streams: Streams, attempts: Callable[[], Iterable[AttemptContext]]) -> None:
-        self.record = TickRecord()
-        self._attempts = attempts
-        self._runs = BoundedCache[tuple[ObservationSlot, int], Run | None](MAX_STREAMS)
-        self._audited_until: dict[ChainId, int] = {}
-        streams.observed.connect(self._on_observed)
-        streams.attested.connect(self._on_attested)
-        streams.revealed.connect(self._on_revealed)
-
-    def add_silent_attempts(self) -> None:
-        """Record the attempts to which no response has arrived, because they may tick for other aggregators."""
-        for terms in self._attempts():
-            if terms.phase.is_stream and (run := self._run_of(terms)):
-                self.record.add_run(run)
-
-    def prune(self, chain_id: ChainId, audited_until: int) -> None:
-        """Forget the ticks that no chain's audit needs any more, so that an outage on one chain loses no verdict."""
-        self._audited_until[chain_id] = audited_until
-        self.record.prune(min(self._audited_until.values()))
-
-    def _on_observed(self, terms: AttemptContext, tick: Tick) -> None:
-        if run := self._run_of(terms):
-            self.record.add_observation(run, tick)
-
-    def _on_attested(self, terms: AttemptContext, message: Attestation) -> None:
-        if (run := self._run_of(terms)) and message.operator in terms.table.members:
-            with suppress(ValueError):
-                self.record.add_attestation(run, message.slot.tick, StreamValue.decode(message.result).value)
-
-    def _on_revealed(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None) -> None:
-        if run := self._run_of(terms):
-            self.record.add_certified(
-                run, decision.slot.tick, StreamValue.decode(decision.result).value, tree
-            )
-
-    def _run_of(self, terms: AttemptContext) -> Run | None:
-        if (key := (terms.slot, terms.started_at)) not in self._runs:
-            self._runs[key] = _build_run(terms)
-        return self._runs[key]
-
-
-def _build_run(terms: AttemptContext) -> Run | None:
-    slot = terms.slot
-    phase = terms.phase
-    try:
-        plan = decode_continuous_metadata(phase.metadata)
-    except ValueError:
-        return None
-    if plan.until or phase.dependencies or terms.is_declined:
-        return None
-    workflow = terms.creator, keccak(terms.workflow_name.encode())
-    source = FeedSource(
-        slot.chain_id,
-        slot.state_machine,
-        *workflow,
-        slot.phase_index,
-        keccak(terms.payload),
-        terms.operator_set,
-    )
-    times = terms.started_at, terms.started.deadline, plan.interval_s
-    return Run(source, slot.execution_id, slot.attempt, *times, phase.consensus_threshold)
 
 
 @dataclass(slots=True)
@@ -393,65 +301,3 @@ class FeedAuditWork(Work[Any]):
         if not is_reported and suspect.values.keys() - verdicts.keys():
             self.unchecked += 1
             log.info("a feed's update was not checked", chain=place[0], feed=place[1], transaction=place[2])
-
-
-@dataclass
-class ProofSearch:
-    """The search for the proofs of one feed's values in one transaction."""
-
-    source_chain: Chain
-    backend: Backend
-    source: FeedSource
-    threshold: BasisPoints
-    values: Collection[FeedValue]
-    found: dict[FeedValue, SubmittedTick] = field(default_factory=dict)
-    """The values that a quorum has signed."""
-
-    async def run(self, chain: EvmChain, transaction: TxHash, feed: Address) -> None:
-        """Search the calldata, and then the trace if the endpoint has one. Raises ChainError."""
-        await self._search([await chain.calldata_of(transaction) or b""])
-        if len(self.found) < len(self.values):
-            await self._search([data for to, data in await chain.calls_of(transaction) if to == feed])
-
-    async def _search(self, calls: list[bytes]) -> None:
-        bytes_left = MAX_CALLDATA_BYTES
-        checks_left = MAX_CERTIFICATES
-        for call in calls[:MAX_PROOFS]:
-            if not (data := call[:bytes_left]):
-                continue
-            bytes_left -= len(data)
-            for tick, covered in await asyncio.to_thread(self._find_candidates, data):
-                for timestamp, encoded in islice(find_certificates(data, tick.message_hash), checks_left):
-                    if covered <= self.found.keys():
-                        break
-                    checks_left -= 1
-                    if await self._has_quorum(tick, timestamp, encoded):
-                        self.found |= dict.fromkeys(covered, tick)
-
-    def _find_candidates(self, data: bytes) -> list[tuple[SubmittedTick, set[FeedValue]]]:
-        ticks = islice(find_ticks(data, [self.source]), MAX_PROOFS)
-        return [(tick, values_in(tick.proof).intersection(self.values)) for tick in ticks]
-
-    async def _has_quorum(self, tick: SubmittedTick, timestamp: ReferenceTimestamp, encoded: bytes) -> bool:
-        try:
-            table = await self.source_chain.operator_table(self.source.operator_set, timestamp)
-        except ChainError as error:
-            if error.reason in RETRYABLE_RPC_REASONS:
-                raise
-            return False
-        certificate = await asyncio.to_thread(
-            decode_verified_certificate, encoded, tick.message_hash, table, self.backend
-        )
-        signers = set(signers_of(certificate, table)) if certificate else set()
-        return bool(signers) and quorum_reached(table.weight_of(signers), table.total_weights, self.threshold)
-
-
-async def is_invented(source_chain: Chain, tick: SubmittedTick) -> bool:
-    """Return True if the proof's attempt cannot have been open at the value's time. Raises ChainError."""
-    time = tick.proof.signed.time
-    head = await source_chain.head()
-    view = await source_chain.phase(tick.execution_id, tick.source.phase_index)
-    # An endpoint that is behind the value's time may lack the attempt's start.
-    if view is None:
-        return head.timestamp >= time
-    return view.as_of >= time and not (0 < tick.proof.attempt <= view.attempt and time <= view.deadline)

@@ -23,7 +23,7 @@ from typer.testing import CliRunner
 from aggregator import node as aggregator_node
 from aggregator.extensions.registry import aggregator_extensions
 from aggregator.extensions.schedules.jobs import renewals as renewal_job
-from aggregator.extensions.schedules.jobs.forecasts import CoveredStream, RenewalFunds
+from aggregator.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams import tables as stream_tables
 from hourglass.bls.signatures import default_backend, sign

@@ -6,17 +6,19 @@ from typing import Any
 import pytest
 from support.waiting import on_virtual_time
 
-from aggregator.extensions.services.console_sources import (
-    BURST_REQUESTS,
+from aggregator.extensions.services.console_listing import ServiceKey
+from aggregator.extensions.services.console_readings import (
     FIRST_VIEW_WAIT_S,
     MAX_AGE_S,
     MIN_REFRESH_S,
     READ_TIMEOUT_S,
+    ServiceReadings,
+)
+from aggregator.extensions.services.console_sources import (
+    BURST_REQUESTS,
     REFRESH_S,
     REQUESTS_PER_S,
     BudgetedRpc,
-    ServiceKey,
-    ServiceReadings,
 )
 from hourglass.chain.endpoints.rpc import isolated
 from hourglass.errors import ChainError

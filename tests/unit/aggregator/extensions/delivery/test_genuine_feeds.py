@@ -2,7 +2,7 @@
 
 import pytest
 
-from aggregator.extensions.delivery.audit.feed_logs import STREAM_FEEDS, RuntimeTemplate
+from aggregator.extensions.delivery.audit.genuine_feeds import STREAM_FEEDS, RuntimeTemplate
 from hourglass.chain.contracts.builds import Build, builds_of
 from hourglass.chain.contracts.code_identity import PLACEHOLDER, _word_operands
 

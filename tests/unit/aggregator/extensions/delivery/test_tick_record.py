@@ -3,14 +3,16 @@
 import pytest
 
 from aggregator.extensions.delivery.audit import tick_record
-from aggregator.extensions.delivery.audit.tick_record import (
+from aggregator.extensions.delivery.audit.findings import (
     ALERT_S,
-    ENDED_STREAM_S,
     MAX_PER_FEED,
     MAX_PER_VERDICT,
-    RETENTION_S,
     Finding,
     Findings,
+)
+from aggregator.extensions.delivery.audit.tick_record import (
+    ENDED_STREAM_S,
+    RETENTION_S,
     Run,
     TickRecord,
     Verdict,

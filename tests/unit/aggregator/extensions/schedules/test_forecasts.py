@@ -8,14 +8,8 @@ import pytest
 from simulation.keeper_network import keeper
 from support.waiting import on_virtual_time
 
-from aggregator.extensions.schedules.jobs.forecasts import (
-    LOW_DEPOSIT_AGE_S,
-    MAX_READS_PER_POLL,
-    MAX_READS_PER_REFRESH,
-    RETRY_S,
-    Forecasts,
-    ScheduleNeeds,
-)
+from aggregator.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, Forecasts
+from aggregator.extensions.schedules.jobs.table_needs import MAX_READS_PER_POLL, RETRY_S, ScheduleNeeds
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
 from hourglass.extensions.schedules.contracts.client import EvmSchedules

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from simulation.keeper_network import keeper
 
-from aggregator.extensions.schedules.jobs.forecasts import CoveredStream, RenewalFunds
+from aggregator.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import Terms
 from hourglass.errors import ChainError
