@@ -81,4 +81,4 @@ def test_the_rpc_table_follows_from_the_price_and_the_keepers_month() -> None:
     _, first, further, earned = rows["Aggregator"]
     for sharing in (1, 2):
         keepers = next(n for n in range(1, 99) if n * earned / sharing > first + (n - 1) * further)
-        assert f"gains from {keepers} keepers on" in PAGE
+        assert f"with {keepers} keepers or more" in PAGE
