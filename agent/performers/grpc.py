@@ -28,6 +28,7 @@ from agent.performers.port import PerformerCall
 from agent.performers.reducing import BuiltinReducers
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
 from hourglass.certificate.slots import ContractKind
+from hourglass.common.backoff import Backoff, backoff_s
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import file_errors
@@ -223,10 +224,10 @@ class GrpcPerformer(BuiltinReducers):
                 self._calls_in_flight -= 1
             if failure.reason is Reason.PERFORMER_CRASHED:
                 self._reset_health()
-                backoff_s = INITIAL_BACKOFF_S * 2**retries
-                if self.config.idempotent and retries < MAX_RETRIES and loop.time() + backoff_s < deadline:
+                delay_s = backoff_s(retries + 1, INITIAL_BACKOFF_S, MAX_BACKOFF_S)
+                if self.config.idempotent and retries < MAX_RETRIES and loop.time() + delay_s < deadline:
                     log.warning("the performer is asked once more", detail=failure.detail)
-                    await asyncio.sleep(backoff_s)
+                    await asyncio.sleep(delay_s)
                     retries += 1
                     continue
             raise failure
@@ -237,7 +238,7 @@ class GrpcPerformer(BuiltinReducers):
         """
         loop = asyncio.get_running_loop()
         deadline = min(deadline, loop.time() + self.config.patience_s)
-        backoff_s = INITIAL_BACKOFF_S
+        backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         try:
             async with asyncio.timeout_at(deadline), self._probe_lock:
                 while True:
@@ -245,10 +246,10 @@ class GrpcPerformer(BuiltinReducers):
                         return self._channel
                     if await self.probe() is None and self._channel is not None:
                         return self._channel
-                    if loop.time() + backoff_s >= deadline:
+                    delay_s = backoff.next_delay_s()
+                    if loop.time() + delay_s >= deadline:
                         break
-                    await asyncio.sleep(backoff_s)
-                    backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)
+                    await asyncio.sleep(delay_s)
         except TimeoutError:
             pass
         where = self._address or "The container"

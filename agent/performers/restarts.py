@@ -15,10 +15,12 @@ import structlog
 from agent.performers.command import launch_command
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
+from hourglass.common.backoff import Backoff, backoff_s
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.workflow.identifiers import Address
 
 INITIAL_PROBE_INTERVAL_S = 0.1
+MAX_PROBE_INTERVAL_S = 1.0
 """Initial interval between health checks while the performer is starting."""
 
 
@@ -110,12 +112,11 @@ async def _wait_until_unhealthy(performer: GrpcPerformer, config: PerformerConfi
     """Wait until the performer misses its start timeout or fails too many health checks in a row. Return the reason."""
     loop = asyncio.get_running_loop()
     until = loop.time() + config.start_timeout_s
-    backoff_s = INITIAL_PROBE_INTERVAL_S
+    backoff = Backoff(INITIAL_PROBE_INTERVAL_S, MAX_PROBE_INTERVAL_S)
     while (problem := await _probe(performer)) is not None and not performer.has_served:
         if loop.time() >= until:
             return f"The performer did not serve within {config.start_timeout_s:.0f} s: {problem}"
-        await asyncio.sleep(backoff_s)
-        backoff_s = min(2 * backoff_s, 1.0)
+        await asyncio.sleep(backoff.next_delay_s())
     failures = 0
     while failures < config.unhealthy_after:
         await asyncio.sleep(config.health_interval_s)
@@ -133,7 +134,6 @@ async def _probe(performer: GrpcPerformer) -> str | None:
 
 
 FIRST_DELAY_S = 2.0
-BACKOFF_FACTOR = 2.0
 MAX_DELAY_S = 30.0
 STABLE_AFTER_S = 60.0
 """Uptime after which a performer is considered stable, and the restart backoff is reset."""
@@ -149,6 +149,5 @@ class RestartBackoff:
         """Return the seconds to wait before restarting a performer that ran for `lived_s` seconds."""
         if lived_s >= STABLE_AFTER_S:
             self.consecutive_failures = 0
-        delay_s = min(FIRST_DELAY_S * BACKOFF_FACTOR ** min(self.consecutive_failures, 16), MAX_DELAY_S)
         self.consecutive_failures += 1
-        return delay_s
+        return backoff_s(self.consecutive_failures, FIRST_DELAY_S, MAX_DELAY_S)

@@ -15,10 +15,8 @@ latest-decisions/<creator>-<digest>         a second copy, which restoring a bac
 import errno
 import fcntl
 import json
-import os
-import tempfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
@@ -28,7 +26,7 @@ from hourglass.errors import ConfigError, ReleaseError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.releases.bundle import Bundle, open_bundle
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
-from hourglass.releases.staging import STAGING_PREFIX
+from hourglass.runtime.atomic_files import write_atomically
 from hourglass.runtime.disk_sync import sync_file, sync_folder
 from hourglass.workflow.identifiers import Address
 
@@ -95,7 +93,7 @@ class CreatorFolder:
         """Replace the operator's decision. On a full disk, a rejection uses up spare files. Raises OSError."""
         for file in self._decision_files(digest):
             try:
-                write_atomically(file, _encode_decision(decision))
+                write_durably(file, _encode_decision(decision))
             except OSError as error:
                 may_use_spare = decision is Decision.REJECTED and error.errno in DISK_FULL
                 if not (may_use_spare and self._move_spare_to(file)):
@@ -124,7 +122,7 @@ class CreatorFolder:
     def write_records(self, records: Mapping[bytes, ReleaseRecord]) -> None:
         """Replace the agent's records. Raises OSError."""
         stored = {digest.hex(): asdict(record) for digest, record in records.items()}
-        write_atomically(self.path / "records.json", json.dumps(stored, default=str).encode())
+        write_durably(self.path / "records.json", json.dumps(stored, default=str).encode())
 
     def append_history(self, lines: Sequence[str]) -> None:
         """Append lines to the history of decisions, durably. Raises OSError."""
@@ -192,21 +190,10 @@ def locked_directory(directory: Path) -> Iterator[None]:
         yield
 
 
-def write_atomically(path: Path, data: bytes) -> None:
+def write_durably(path: Path, data: bytes) -> None:
     """Replace a file durably. Any user may read it, because the agent and the operator can be different users."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    descriptor, temporary = tempfile.mkstemp(prefix=STAGING_PREFIX, dir=path.parent)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            os.fchmod(descriptor, FILE_MODE)
-            file.write(data)
-            file.flush()
-            sync_file(descriptor)
-        os.replace(temporary, path)
-    finally:
-        with suppress(FileNotFoundError):
-            os.unlink(temporary)
-    sync_folder(path.parent)
+    # Set the mode explicitly, so that the umask does not apply.
+    write_atomically(path, data, set_permissions=lambda file: file.chmod(FILE_MODE), is_durable=True)
 
 
 def _decode_record(fields: Mapping[str, Any]) -> ReleaseRecord:

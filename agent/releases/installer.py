@@ -17,7 +17,7 @@ from agent.host.client import Host
 from agent.releases import seal
 from agent.releases.bytecode import compile_packages
 from agent.releases.config import CreatorConfig
-from agent.releases.folder import CreatorFolder, write_atomically
+from agent.releases.folder import CreatorFolder, write_durably
 from agent.releases.policy import Decision, evictions
 from agent.sandbox.confinement import Confinement
 from hourglass.bus.fetch import fetch_bundle
@@ -31,7 +31,7 @@ from hourglass.releases.index_requests import RequestIndex
 from hourglass.releases.install import InstallLimits, install_dependencies
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MIB
 from hourglass.releases.manifest import Dependency, Manifest
-from hourglass.releases.staging import STAGING_PREFIX
+from hourglass.runtime.atomic_files import STAGING_PREFIX
 from hourglass.runtime.work_budget import Work, WorkBudget
 
 T = TypeVar("T")
@@ -164,7 +164,7 @@ class Installer:
             # Counted first, because the write completes even if the task is cancelled.
             self._bundles[digest] = len(bundle.data)
             try:
-                await self.in_thread(write_atomically, self.folder.bundle_file(digest), bundle.data)
+                await self.in_thread(write_durably, self.folder.bundle_file(digest), bundle.data)
             except OSError:
                 del self._bundles[digest]
                 raise

@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from enum import Enum
 
+from hourglass.common.backoff import backoff_s
 from hourglass.reasons import Reason
 from hourglass.releases.manifest import Manifest
 from messages.releases import ReleaseState, ReleaseStatus
@@ -172,7 +173,7 @@ def accepted_state(
 def retry_after_s(reason: Reason, failures: int) -> float:
     """Return the backoff after this many consecutive failures."""
     limit = MAX_DOWNLOAD_RETRY_S if reason is Reason.BUNDLE_UNAVAILABLE else MAX_RETRY_S
-    return float(min(FIRST_RETRY_S * 2 ** min(failures - 1, 16), limit))
+    return backoff_s(failures, FIRST_RETRY_S, limit)
 
 
 def evictions(

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.releases.folder import write_atomically
+from agent.releases.folder import write_durably
 
 SEAL = "seal"
 BLOCK_BYTES = 4_096
@@ -65,7 +65,7 @@ def fingerprint(folder: Path) -> bytes:
 
 def write_seal(folder: Path, seal: Seal) -> None:
     """Mark the installation as complete. Raises OSError."""
-    write_atomically(folder / SEAL, f"{seal.content_hash} {seal.disk_bytes}\n".encode())
+    write_durably(folder / SEAL, f"{seal.content_hash} {seal.disk_bytes}\n".encode())
 
 
 def read_seal(folder: Path) -> Seal | None:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 import structlog
 
 from hourglass.bus.port import Listeners
+from hourglass.common.backoff import Backoff
 from hourglass.errors import BusError, HourglassError
 from hourglass.reasons import Reason
 
@@ -79,7 +80,7 @@ class DuplicateAgentDetector:
     async def wait_until_sole_subscriber(self, count: CountSubscribers) -> bool:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
         counts = _StartupCounts()
-        backoff_s = POLL_S
+        backoff = Backoff(POLL_S, RETRY_CEILING_S)
         while True:
             try:
                 listeners = await count()
@@ -89,8 +90,7 @@ class DuplicateAgentDetector:
                     return counts.shows_duplicate
                 log.info("waiting for the bus", reason=error.reason.code, detail=error.detail)
                 counts.quiet_counts = 0
-                await asyncio.sleep(backoff_s)
-                backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
+                await asyncio.sleep(backoff.next_delay_s())
                 continue
             was_seen = counts.first_seen_at is not None
             counts.add(listeners, asyncio.get_running_loop().time())

@@ -11,8 +11,8 @@ from hourglass.avs.history import REORG_MARGIN_BLOCKS
 from hourglass.avs.planning.discovery import list_modules
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
-from hourglass.bus.server_files import write_atomically
 from hourglass.chain.config import ConnectionConfig, EigenLayerConfig, TransactionsConfig
+from hourglass.runtime.config_files import write_config_file
 from hourglass.settings.usage_errors import file_errors
 
 RECORD_HEADER = (
@@ -64,7 +64,7 @@ def write_yaml(path: Path, header: str, values: dict[str, Any], is_secret: bool 
 def write_text(path: Path, text: str, is_secret: bool = False) -> None:
     """Replace a file atomically. Raises ConfigError(INVALID_CONFIG) if it cannot be written."""
     with file_errors(f"{path} cannot be written"):
-        write_atomically(path, text, secret=is_secret)
+        write_config_file(path, text, secret=is_secret)
 
 
 def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[str, Any]:

@@ -15,7 +15,6 @@ from urllib.parse import urlsplit
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 
-from hourglass.bus.server_files import write_atomically
 from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block, require_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import current_holders, granted_pairs
@@ -28,6 +27,7 @@ from hourglass.chain.endpoints.block_ranges import (
 from hourglass.chain.port import Block, ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
+from hourglass.runtime.config_files import write_config_file
 from hourglass.runtime.user_cache import cache_folder
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, TxHash
 
@@ -112,7 +112,7 @@ class LogCache:
     def save(self, chain: EvmChain, emitter: Address | None, topics: Topics, search: Search) -> None:
         """Store a search."""
         with suppress(OSError):
-            write_atomically(self._path(chain, emitter, topics), SEARCH.dump_json(search).decode())
+            write_config_file(self._path(chain, emitter, topics), SEARCH.dump_json(search).decode())
 
     def report_use(self) -> None:
         """Notify the user that the command's result depends on stored searches."""

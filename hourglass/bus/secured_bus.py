@@ -24,10 +24,11 @@ import yaml
 from hourglass.bus.buckets import BUCKET_REPLICAS
 from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.permissions import Access, node_inbox_prefix, permissions_for
-from hourglass.bus.server_files import SEED, ServerFiles, server_folder, write_atomically
+from hourglass.bus.server_files import SEED, ServerFiles, server_folder
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.server_users import LeafNodeSite, User, render_cluster_users, render_leaf_users
 from hourglass.bus.topology import Topology
+from hourglass.runtime.config_files import write_config_file
 from hourglass.settings.usage_errors import invalid_config_error
 
 SETTINGS = "bus.yaml"
@@ -91,7 +92,7 @@ def write_bus_config(
         changed = {name for name, key in keys.items() if known.get(name, key) != key}
         former = {name: known[name] for name in changed} if with_former_keys else {}
         needs_restart = _write_server_files(files, keys, former, members)
-        write_atomically(folder / NODES, yaml.safe_dump(keys), secret=True)
+        write_config_file(folder / NODES, yaml.safe_dump(keys), secret=True)
         removed = tuple(sorted(known.keys() - keys.keys()))
         for name in removed:
             _delete_node_files(folder / "nodes" / name)
@@ -148,7 +149,7 @@ def _resolve_key(seed: Path, supplied_key: str | None, current_key: str | None) 
     if current_key is not None:
         return current_key
     if not seed.exists():
-        write_atomically(seed, new_seed() + "\n", secret=True)
+        write_config_file(seed, new_seed() + "\n", secret=True)
     return public_key(seed)
 
 
@@ -213,10 +214,10 @@ def _write_node_files(node_folder: Path, name: str, topology: Topology, files: "
     deployed_folder = topology.nodes_in or node_folder
     tls = {}
     if files.authority is not None:
-        write_atomically(node_folder / AUTHORITY, files.authority)
+        write_config_file(node_folder / AUTHORITY, files.authority)
         tls = {"ca_file": str(deployed_folder / AUTHORITY)}
     bus = {"url": topology.urls(name), "nkey_seed_file": str(deployed_folder / SEED), "tls": tls}
-    write_atomically(node_folder / SETTINGS, yaml.safe_dump({"bus": bus}, sort_keys=False))
+    write_config_file(node_folder / SETTINGS, yaml.safe_dump({"bus": bus}, sort_keys=False))
 
 
 def _delete_node_files(folder: Path) -> None:

@@ -1,7 +1,5 @@
 """Writes each NATS server's folder: certificate, settings and users."""
 
-import stat
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -28,8 +26,7 @@ from hourglass.bus.tls_certificates import (
     issue_server_certificate,
 )
 from hourglass.bus.topology import Server, Topology
-from hourglass.errors import ConfigError
-from hourglass.secrets.files import copy_permissions
+from hourglass.runtime.config_files import write_config_file
 from hourglass.settings.usage_errors import invalid_config_error
 
 MAIN_CONFIG = "nats.conf"
@@ -61,8 +58,8 @@ class ServerFiles:
         server_certificate = folder / CERTIFICATE
         if not certificate.exists() and not server_certificate.exists():
             issued = create_certificate_authority(now)
-            write_atomically(key, issued.key.decode(), secret=True)
-            write_atomically(certificate, issued.certificate.decode())
+            write_config_file(key, issued.key.decode(), secret=True)
+            write_config_file(certificate, issued.certificate.decode())
         if not certificate.exists() and (place.leaves or place.servers[0].name):
             detail = (
                 f"{server_certificate} is your own certificate, but linked servers need a shared CA: move "
@@ -95,7 +92,7 @@ class ServerFiles:
         folder = server_folder(self.folder, server.name)
         if (folder / SEED).exists():
             # NATS accepts the seed only inline, not as a path.
-            write_atomically(folder / LEAF_KEY, f"nkey: {read_seed(folder / SEED)}\n", secret=True)
+            write_config_file(folder / LEAF_KEY, f"nkey: {read_seed(folder / SEED)}\n", secret=True)
             (folder / SEED).unlink()
         return self._write(
             server,
@@ -140,7 +137,7 @@ class ServerFiles:
         folder = server_folder(self.folder, server.name)
         certificate = folder / CERTIFICATE
         if self.authority is not None and server.name:
-            write_atomically(folder / AUTHORITY, self.authority)
+            write_config_file(folder / AUTHORITY, self.authority)
         if self.authority is None:
             return
         is_valid = certificate.exists() and is_valid_for_hosts(
@@ -162,8 +159,8 @@ class ServerFiles:
         authority = IssuedCertificate(self.authority.encode(), self.authority_key)
         issued = issue_server_certificate(authority, server.hosts, self.now, in_cluster=in_cluster)
         folder = server_folder(self.folder, server.name)
-        write_atomically(folder / KEY, issued.key.decode(), secret=True)
-        write_atomically(folder / CERTIFICATE, issued.certificate.decode())
+        write_config_file(folder / KEY, issued.key.decode(), secret=True)
+        write_config_file(folder / CERTIFICATE, issued.certificate.decode())
 
     def _write(self, server: Server, main_settings: str, links: str, users: str) -> bool:
         folder = server_folder(self.folder, server.name)
@@ -171,13 +168,13 @@ class ServerFiles:
         needs_restart = links_file.exists() and _without_comments(
             links_file.read_text("utf-8")
         ) != _without_comments(links)
-        write_atomically(links_file, links)
+        write_config_file(links_file, links)
         if (folder / USERS).exists():
             needs_restart |= has_new_accounts(users, (folder / USERS).read_text("utf-8"))
         # Keep users.conf private: a node's public key is part of the subjects on which the node receives messages.
-        write_atomically(folder / USERS, users, secret=True, like=folder / KEY)
+        write_config_file(folder / USERS, users, secret=True, like=folder / KEY)
         if not (folder / MAIN_CONFIG).exists():
-            write_atomically(folder / MAIN_CONFIG, main_settings)
+            write_config_file(folder / MAIN_CONFIG, main_settings)
         return needs_restart
 
 
@@ -195,22 +192,3 @@ def has_monitoring_port(folder: Path, server: Server) -> bool:
 def server_folder(folder: Path, server: str) -> Path:
     """Return the folder of the named server's files."""
     return folder / "servers" / server if server else folder
-
-
-def write_atomically(path: Path, text: str, *, secret: bool = False, like: Path | None = None) -> None:
-    """Replace a file atomically, because a server may read it at any time.
-
-    A secret file gets the owner and permissions of `like`, if given. Otherwise it keeps its previous owner and group,
-    and is closed to all other users.
-    """
-    path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.new")
-    temporary.unlink(missing_ok=True)
-    temporary.touch(mode=0o600 if secret else 0o644, exist_ok=False)
-    temporary.write_text(text, "utf-8")
-    if secret and like is not None and like.exists():
-        copy_permissions(temporary, like)
-    elif secret and path.exists():
-        with suppress(ConfigError):  # the old file belongs to another user
-            copy_permissions(temporary, path, but=stat.S_IRWXO)
-    temporary.replace(path)

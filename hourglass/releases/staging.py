@@ -6,12 +6,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from hourglass.runtime.atomic_files import STAGING_PREFIX
 from hourglass.runtime.disk_sync import sync_tree
-
-STAGING_PREFIX = ".staging-"
-"""The name prefix of temporary folders that are still being written. A killed process can leave such a folder behind.
-It is safe to delete.
-"""
 
 
 class Staging:

@@ -8,7 +8,7 @@ from pathlib import Path
 from hourglass.runtime.disk_sync import sync_file, sync_folder
 
 STAGING_PREFIX = ".staging-"
-"""Starts the name of a file or folder that is still being written. Only a killed process leaves one behind."""
+"""Starts the name of a file or folder that is still being written. What a killed process leaves is safe to delete."""
 
 
 def write_atomically(

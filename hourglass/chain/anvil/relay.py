@@ -10,6 +10,7 @@ from typing import Any
 from hourglass.chain.endpoints.provider_errors import STATE_MISSING, mentions
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.backoff import Backoff
 from hourglass.errors import ChainError
 from hourglass.reasons import RETRYABLE_RPC_REASONS
 
@@ -89,17 +90,17 @@ async def read_for_fork(
     if hashes.record(method, parameters):
         return EMPTY_SLOT
     deadline = loop_time() + RETRY_S
-    backoff_s = INITIAL_BACKOFF_S
+    backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
     while True:
         try:
             return await real.request(method, *parameters)
         except (ChainError, RpcRefusedError) as error:
-            if not _is_transient(error) or loop_time() + backoff_s > deadline:
+            delay_s = backoff.next_delay_s()
+            if not _is_transient(error) or loop_time() + delay_s > deadline:
                 if is_system_slot(method, parameters):
                     return EMPTY_SLOT  # both contracts then report an unknown block
                 raise
-        await asyncio.sleep(backoff_s)
-        backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)
+        await asyncio.sleep(delay_s)
 
 
 def _is_transient(error: ChainError | RpcRefusedError) -> bool:

@@ -31,7 +31,7 @@ from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
 CORE = load_contract("LocalCore")
-"""The local mock, whose ABI has the functions of EigenLayer's AllocationManager, DelegationManager and StrategyManager."""
+"""This mock's ABI has the functions of EigenLayer's AllocationManager, DelegationManager and StrategyManager."""
 REGISTRAR = load_contract("WorkflowAVSRegistrar")
 BN254 = 2
 """The value of EigenLayer's `CurveType` for BN254."""

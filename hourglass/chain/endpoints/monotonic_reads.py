@@ -18,6 +18,7 @@ from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.backoff import Backoff
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -132,7 +133,7 @@ class MonotonicReads(RpcWrapper):
     async def _request_at_head(self, build: Callable[[Any], tuple[Any, ...]], block: Any = None) -> Any:
         """Retry a request until a node that has the head block responds, unless it names a `block` that is old."""
         deadline = loop_time() + 2 * MAX_NODE_LAG_S
-        backoff = INITIAL_BACKOFF_S
+        backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         tries = 0
         newest = None
         while True:
@@ -148,9 +149,8 @@ class MonotonicReads(RpcWrapper):
                 is_final = not error.is_missing_block or loop_time() > deadline
                 if is_final or (block and not tries and await is_old_block(self, block)):
                     raise
-            await asyncio.sleep(backoff)
-            backoff = min(2 * backoff, MAX_BACKOFF_S)
-            tries = tries + 1
+            await asyncio.sleep(backoff.next_delay_s())
+            tries += 1
 
     async def _fetch_head(self) -> SeenBlock:
         # Poll several times at first, because one node may not have seen an earlier command's transaction yet.
@@ -186,22 +186,22 @@ class MonotonicReads(RpcWrapper):
         """
         self._has_sent = self._has_sent or method == "eth_sendRawTransaction"
         deadline = loop_time() + RETRY_TIMEOUT_S
-        backoff = INITIAL_BACKOFF_S
+        backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         while True:
             try:
                 send = partial(self._pacer.run, method, partial(self.rpc.request, method, *parameters))
                 response = await share_response(send, method, id(self), parameters)
                 break
             except ChainError as error:
+                delay_s = backoff.next_delay_s()
                 is_down = error.reason is Reason.CHAIN_UNREACHABLE
                 if (
                     not (is_down and self._has_sent and self.retries_outages)
-                    or loop_time() + backoff > deadline
+                    or loop_time() + delay_s > deadline
                 ):
                     raise
-                log.info("the endpoint is asked again", seconds=backoff, detail=error.detail)
-            await asyncio.sleep(backoff)
-            backoff = min(2 * backoff, MAX_BACKOFF_S)
+                log.info("the endpoint is asked again", seconds=delay_s, detail=error.detail)
+            await asyncio.sleep(delay_s)
         if method == RECEIPT and response is not None:
             self._mined.add(parameters[0])
             self._record_head(response, "blockNumber", "blockHash")

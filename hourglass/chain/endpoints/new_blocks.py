@@ -12,6 +12,7 @@ from itertools import cycle
 
 from hourglass.chain.endpoints.followed_state import FollowedState
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.backoff import Backoff
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import BlockNumber
@@ -120,7 +121,7 @@ class HeadNotifier:
             self._timeout.reschedule(now)
 
     async def _listen(self) -> None:
-        backoff = INITIAL_BACKOFF_S
+        backoff = Backoff(INITIAL_BACKOFF_S, MAX_BACKOFF_S)
         has_warned = False
         for subscribe in cycle(self.subscriptions):
             detail = "The endpoint has ended the subscription."
@@ -129,7 +130,7 @@ class HeadNotifier:
                     async for number in blocks:
                         if self.newest is None:
                             log.info("new blocks are announced", block=number)
-                        backoff = INITIAL_BACKOFF_S
+                        backoff.reset()
                         has_warned = False
                         self._notify(number)
             except TimeoutError:
@@ -143,8 +144,7 @@ class HeadNotifier:
             self._timeout = None
             if self.newest is not None:
                 self._notify(None)
-            await asyncio.sleep(backoff)
-            backoff = min(2 * backoff, MAX_BACKOFF_S)
+            await asyncio.sleep(backoff.next_delay_s())
 
     def _notify(self, newest: BlockNumber | None) -> None:
         self.newest, self._notified_at = newest, loop_time()

@@ -18,6 +18,7 @@ from typing import Any
 from hourglass.chain.endpoints.advice import RpcWrapper
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection, RpcRefusedError
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.backoff import Backoff
 from hourglass.common.logger import Logger
 
 FIRST_BACKOFF_S = 0.25
@@ -70,7 +71,7 @@ class Pacer:
         if loop_time() > self._refused_at + self.max_wait_s:
             self._refused_since = inf
         deadline = min(loop_time(), self._refused_since) + min(self.max_wait_s, _max_wait_s.get())
-        backoff_s = FIRST_BACKOFF_S
+        backoff = Backoff(FIRST_BACKOFF_S, MAX_BACKOFF_S)
         while True:
             # A transaction must not wait behind reads, and there are too few to use up a plan.
             if method != "eth_sendRawTransaction" and loop_time() < self._slowed_at + PACED_FOR_S:
@@ -82,9 +83,9 @@ class Pacer:
                 self._refused_since, self._refused_at = min(self._refused_since, loop_time()), loop_time()
                 # Concurrent requests count once. So does a request that is refused again and again, as one that costs
                 # more than a plan's burst would otherwise stall all others.
-                if backoff_s == FIRST_BACKOFF_S and sent_at > self._slowed_at:
+                if backoff.failures == 0 and sent_at > self._slowed_at:
                     self._slow_down(error)
-                wait_s = max(error.retry_after_s, _jittered(backoff_s))
+                wait_s = max(error.retry_after_s, _jittered(backoff.next_delay_s()))
                 if loop_time() + wait_s > deadline:
                     raise
             except RpcRefusedError:
@@ -96,7 +97,6 @@ class Pacer:
                 self._forget_old_responses()
                 return response
             await asyncio.sleep(wait_s)
-            backoff_s = min(2 * backoff_s, MAX_BACKOFF_S)
 
     async def _wait_for_turn(self, deadline: float) -> None:
         try:

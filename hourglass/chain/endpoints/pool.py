@@ -40,6 +40,7 @@ from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, is_already_kno
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection, RpcRefusedError, answered_by
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.backoff import backoff_s
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import PROVIDER_LIMIT_REASONS, RETRYABLE_RPC_REASONS, Reason
@@ -614,13 +615,11 @@ class EndpointPool:
         return endpoint.unhealthy_until <= loop_time()
 
     def _mark_unhealthy(self, endpoint: Endpoint, reason: Reason, detail: str) -> None:
-        backoff = min(INITIAL_BACKOFF_S * 2**endpoint.failures, MAX_BACKOFF_S)
-        endpoint.failures = min(endpoint.failures + 1, 10)
-        endpoint.marked_unhealthy_at, endpoint.unhealthy_until, endpoint.reason = (
-            loop_time(),
-            loop_time() + backoff,
-            reason,
-        )
+        endpoint.failures += 1
+        backoff = backoff_s(endpoint.failures, INITIAL_BACKOFF_S, MAX_BACKOFF_S)
+        endpoint.marked_unhealthy_at = loop_time()
+        endpoint.unhealthy_until = loop_time() + backoff
+        endpoint.reason = reason
         if not self.is_isolated:
             log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=backoff)
 

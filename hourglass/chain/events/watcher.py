@@ -26,6 +26,7 @@ from hourglass.chain.events.followed_blocks import (
 from hourglass.chain.events.poll_schedule import PollSchedule
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, EventSource
+from hourglass.common.backoff import Backoff
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -100,18 +101,18 @@ async def watch(
     shared = FollowedState() if heads is None else heads.followed
     shared.reset()
     watcher = _Watcher(chain, followed, PollSchedule(poll_interval_s), confirmations, heads, shared)
-    backoff = poll_interval_s
+    backoff = Backoff(poll_interval_s, max(RETRY_CEILING_S, poll_interval_s))
     while True:
         try:
             seen = await watcher.advance()
         except ChainError as error:
-            if backoff == poll_interval_s:
+            delay_s = backoff.next_delay_s()
+            if delay_s == poll_interval_s:
                 log.warning("chain watcher waits", reason=error.reason.code, detail=error.detail)
             watcher.handle_failure(is_refused=error.reason is Reason.ENDPOINT_REFUSED)
-            await asyncio.sleep(backoff)
-            backoff = min(backoff * 2, max(RETRY_CEILING_S, poll_interval_s))
+            await asyncio.sleep(delay_s)
             continue
-        backoff = poll_interval_s
+        backoff.reset()
         for item in seen:
             yield item
         if watcher.is_caught_up:

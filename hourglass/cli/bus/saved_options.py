@@ -11,8 +11,8 @@ from pydantic import Field, ValidationError
 
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
 from hourglass.bus.secured_bus import NODES
-from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
+from hourglass.runtime.config_files import write_config_file
 from hourglass.settings.types import StrictModel
 from hourglass.settings.usage_errors import file_errors, invalid_config_error, unknown_name_error
 
@@ -119,7 +119,7 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
 def save_options(folder: Path, choices: BusOptions) -> None:
     """Save the options for the next run. Raises ConfigError if the write fails, leaving the previous file intact."""
     with file_errors(folder / FILE):
-        write_atomically(folder / FILE, yaml.safe_dump(choices.model_dump(mode="json"), sort_keys=False))
+        write_config_file(folder / FILE, yaml.safe_dump(choices.model_dump(mode="json"), sort_keys=False))
 
 
 def _drop_empty_values(value: Any) -> Any:

@@ -7,7 +7,6 @@ import marshal
 import os
 import shutil
 import sys
-import tempfile
 import threading
 from collections import defaultdict
 from collections.abc import AsyncIterator
@@ -1136,7 +1135,7 @@ def fill_disk(world: World, patch: pytest.MonkeyPatch) -> None:
     def fail(*_: object, **__: object) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
-    patch.setattr(tempfile, "mkstemp", fail)
+    patch.setattr("hourglass.runtime.atomic_files.open", fail, raising=False)
     patch.setattr(Path, "write_bytes", fail)
     patch.setattr(agent_releases, "_load", lambda _: SimpleNamespace(releases=world.config((BOB, ALICE))))
 

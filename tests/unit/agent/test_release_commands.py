@@ -18,7 +18,7 @@ from agent.egress.config import EgressConfig
 from agent.egress.gateway import Gateway
 from agent.releases import review as release_review
 from agent.releases.config import CreatorConfig, ReleasesConfig
-from agent.releases.folder import CreatorFolder, write_atomically
+from agent.releases.folder import CreatorFolder, write_durably
 from agent.releases.policy import Decision
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.checks.node.handlers import _check_egress
@@ -37,7 +37,7 @@ def folder(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.M
     """A creator's folder that has NEW's bundle. OLD's cannot be downloaded."""
     folder, egress = CreatorFolder(tmp_path, ALICE), EgressConfig(allowed_hosts=("old.example",))
     creator = CreatorConfig(address=str(ALICE), delay_s=100, egress=egress)
-    write_atomically(folder.bundle_file(NEW.digest), NEW.data)
+    write_durably(folder.bundle_file(NEW.digest), NEW.data)
     announced = [
         Announcement(ALICE, "p", bundle.digest, len(bundle.data), ("https://[]@/",), ChainTime(1))
         for bundle in (OLD, NEW)

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from agent.journal.sqlite import MARK_SUFFIX, Journal
-from agent.releases.folder import write_atomically
+from agent.releases.folder import write_durably
 from hourglass.cli.common.key_files import write_private_file
 from hourglass.releases.staging import staged
 from hourglass.runtime import disk_sync
@@ -50,7 +50,7 @@ def test_journal_and_its_mark_flush_the_drives_cache(flushes: Flushes, tmp_path:
 
 def test_keys_and_decisions_are_flushed_with_their_folder(flushes: Flushes, tmp_path: Path) -> None:
     write_private_file(tmp_path / "key", b"1")
-    write_atomically(tmp_path / "decision", b"2")
+    write_durably(tmp_path / "decision", b"2")
     assert flushes == of("full", tmp_path / "key", tmp_path, tmp_path / "decision", tmp_path)
 
 

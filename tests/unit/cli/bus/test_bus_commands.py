@@ -215,15 +215,14 @@ def test_on_a_full_disk_what_was_chosen_before_is_still_known(
     cut_short: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answer("init", str(tmp_path), *NAMED, "--port", "4333")
-    write = Path.write_text
 
-    def full(path: Path, text: str, *how: Any, **more: Any) -> int:
+    def full(path: Path, *how: Any, **more: Any) -> Any:
         if cut_short in path.name:
-            write(path, text[:1], *how, **more)
+            path.write_text("#")
             raise OSError(errno.ENOSPC, "No space left on device")
-        return write(path, text, *how, **more)
+        return open(path, *how, **more)
 
-    monkeypatch.setattr(Path, "write_text", full)
+    monkeypatch.setattr("hourglass.runtime.atomic_files.open", full, raising=False)
     with pytest.raises(ConfigError, match=rf"{tmp_path}.*: No space left on device"):
         answer("init", str(tmp_path), *NAMED, "--port", "4444")
     monkeypatch.undo()
