@@ -20,8 +20,10 @@ OVERHEAD_BYTES = 256
 """The space that the server needs for a message's subject, headers and record."""
 MIN_RESPONSE_BYTES = MAX_STREAM_BYTES // MAX_RESPONSES
 """The least that a response counts, because the bus also limits the number of responses."""
-MIN_TTL_S, MIN_TTL_TICKS = 30, 4
-"""The shortest retention, even beyond the share. It leaves time for redelivery, and for `why` to read recent ticks."""
+MIN_TTL_S = 30
+"""The shortest retention, even beyond the share. It leaves time for redelivery."""
+MIN_TTL_TICKS = 4
+"""The shortest retention in tick intervals. It leaves time for `why` to read recent ticks."""
 SAMPLE_PERIOD_S = 4 * 3_600
 """The period in which one message of each type gets no TTL. These samples show who took part in the stream, and let a
 restarted aggregator find it after a long outage.

@@ -25,8 +25,10 @@ log = structlog.get_logger(__name__)
 WINDOW_S = 60.0
 MAX_REQUEST_LINES = 20
 """The number of requests per window that get a line of their own."""
-MAX_DECLARED_HOSTS, MAX_UNDECLARED_HOSTS = MAX_HOSTS, 4
-"""The number of hosts per window whose further requests are counted separately. The rest count as `OTHER`."""
+MAX_DECLARED_HOSTS = MAX_HOSTS
+"""The number of declared hosts per window whose further requests are counted separately. The rest count as `OTHER`."""
+MAX_UNDECLARED_HOSTS = 4
+"""The same limit for hosts that no manifest declares."""
 OTHER = "(other)"
 STATUSES = frozenset(map(int, HTTPStatus))
 

@@ -24,10 +24,12 @@ MAX_RESPONSE_BYTES = 4 * MIB
 """Maximum size of one RPC response. A handler may read 1 MiB. The limit leaves room for that data in hexadecimal, plus
 a second copy in a revert message.
 """
-RESPONSE_BYTES_PER_S, RESPONSE_BURST_BYTES = 4 * MIB, 8 * MIB
-"""The average rate and the burst size of the RPC response bytes that one creator may receive. These also limit the time
-that the agent spends on decoding responses.
+RESPONSE_BYTES_PER_S = 4 * MIB
+"""The average rate of RPC response bytes that one creator may receive. It also limits the time that the agent spends on
+decoding responses.
 """
+RESPONSE_BURST_BYTES = 8 * MIB
+"""The response bytes that one creator may receive in a burst."""
 
 
 class ChainBudget:

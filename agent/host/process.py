@@ -28,8 +28,10 @@ PROGRAM = (
 NETWORK_VARIABLES = ("LD_LIBRARY_PATH", "PYTHON", "OPENSSL_", "RES_OPTIONS", "LOCALDOMAIN", "HOSTALIASES")
 """Prefixes of the variables that a host inherits in addition to a worker's and to the proxy settings."""
 START_TIMEOUT_S = 60.0
-PING_INTERVAL_S, PING_TIMEOUT_S = 10.0, 120.0
-"""How often the agent checks that a host responds, and how long the host may take. The time includes pauses."""
+PING_INTERVAL_S = 10.0
+"""How often the agent checks that a host responds."""
+PING_TIMEOUT_S = 120.0
+"""How long the host may take to respond. The time includes pauses."""
 EXIT_WAIT_S = 1.0
 
 log = structlog.get_logger(__name__)

@@ -16,8 +16,10 @@ from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.token_bucket import TokenBucket
 
-STARTS_PER_S, START_BURST = 0.2, 3
-"""The average rate and the burst size of a host's starts, which do not count towards its CPU share."""
+STARTS_PER_S = 0.2
+"""The average rate of a host's starts, which do not count towards its CPU share."""
+START_BURST = 3
+"""The number of starts that may follow each other without a wait."""
 BASE_MEMORY_MIB = 320
 """The memory for a host's code, for the requests that wait, and for RPC responses."""
 COPIES_PER_RESPONSE = 5

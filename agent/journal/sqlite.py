@@ -80,10 +80,12 @@ from messages.types import Attestation, Observation
 T = TypeVar("T")
 SCHEMA_VERSION = 2
 MARK_SUFFIX = ".mark"
-OPEN, CLOSED = "\n", " "
-"""Suffixes in the journal's `.mark` file that record whether the journal is open or closed. They follow the commit
-counter. Both are whitespace, so that earlier releases can still parse the counter.
+OPEN = "\n"
+"""The suffix that follows the commit counter in the `.mark` file while the journal is open. It is whitespace, so that
+earlier releases can still parse the counter.
 """
+CLOSED = " "
+"""The suffix once the journal is closed. It is whitespace for the same reason."""
 LOCK_TIMEOUT_S = 1.0
 """How long to wait for the database lock. A read-only inspection (`agent.journal.reader`) releases the lock quickly,
 whereas another running agent never releases it.

@@ -22,8 +22,10 @@ from messages.subjects import serving_metadata
 POLL_INTERVAL_S = 10.0
 RELOAD_POLL_INTERVAL_S = 0.25
 """Polling interval with `reload`. It is short because a developer is waiting for the change to take effect."""
-RELOADED, NOT_RELOADED = "changed code is at work", "changed code does not load: the old one goes on"
-"""Log event names for a successful and a failed reload."""
+RELOADED = "changed code is at work"
+"""The log event of a successful reload."""
+NOT_RELOADED = "changed code does not load: the old one goes on"
+"""The log event of a failed reload."""
 OUTDATED = (
     "the files of the handlers have changed, and the code before is at work: restart the agent to load them"
 )

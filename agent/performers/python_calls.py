@@ -24,10 +24,14 @@ MAX_CONCURRENT_CALLS = 64
 """Maximum number of concurrent calls to one service. Further calls wait. The limit applies to each unsandboxed process,
 and to all sandboxed processes of one author together.
 """
-MAX_OPEN_CALLS, MAX_OPEN_BYTES = 4_096, 32 * 2**20
-"""Limits on one process's queued and running calls. Further calls fail immediately."""
-MAX_UNREAD_BODIES, LARGE_BODY_BYTES = 16, 256 * 2**10
+MAX_OPEN_CALLS = 4_096
+"""The most queued and running calls of one process. Further calls fail immediately."""
+MAX_OPEN_BYTES = 32 * 2**20
+"""The limit on the total size of those calls."""
+MAX_UNREAD_BODIES = 16
 """The number of large response bodies that may wait for their handlers to read them. Further ones are discarded."""
+LARGE_BODY_BYTES = 256 * 2**10
+"""The size above which a response body counts as large."""
 BYTES_PER_ITEM = 100
 """The approximate memory that a decoded list item or map entry occupies."""
 

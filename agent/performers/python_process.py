@@ -46,18 +46,18 @@ READ_BYTES = 65_536
 """Bytes read at a time, equal to the default capacity of a pipe."""
 STACK_DUMP_WAIT_S = 0.1
 """Time for a stuck worker to dump its stack trace. The dump runs in a signal handler and needs no event loop."""
-WRITABLE_BYTES, WRITABLE_POLL_S = 2**20, 0.01
-"""A limit on the bytes queued for the worker, and the seconds between checks of the queue. Above the limit, the agent
-delays its answers to the worker's calls.
-"""
+WRITABLE_BYTES = 2**20
+"""A limit on the bytes queued for the worker. Above it, the agent delays its answers to the worker's calls."""
+WRITABLE_POLL_S = 0.01
+"""The time between checks of that queue."""
 MAX_UNREAD_BYTES = 64 * 2**20
 """Maximum number of bytes that a sandboxed worker may leave unread. Above this limit, the worker is killed."""
 BYTES_PER_TOKEN = 8_192
 """Number of message bytes that cost one token of the worker's rate limit. Large messages therefore cost more."""
-SIGNATURE_BYTES, TOKENS_PER_SIGNATURE = 64, 2
-"""The size from which a list item may be a signature, and the rate limit tokens that each such item costs. The cost
-covers the agent's work to recover the signer.
-"""
+SIGNATURE_BYTES = 64
+"""The size from which a list item may be a signature."""
+TOKENS_PER_SIGNATURE = 2
+"""The rate limit tokens that each such item costs. They cover the agent's work to recover the signer."""
 
 log = structlog.get_logger(__name__)
 

@@ -105,10 +105,10 @@ would not recognize the remaining part. This limit therefore exceeds the agent's
 """
 MAX_REPORTED_KEYS = 3
 """The number of dropped keys or omitted calls that one line in the log explains."""
-MAX_MESSAGE_BYTES, MAX_LIST_ITEMS = 4 * 2**20, 1_024
-"""Maximum bytes and list items in a message to the agent. They match the limits in `python_messages`. The agent kills a
-worker that exceeds them.
-"""
+MAX_MESSAGE_BYTES = 4 * 2**20
+"""The largest message to the agent, as in `python_messages`. The agent kills a worker that exceeds it."""
+MAX_LIST_ITEMS = 1_024
+"""The most items of a list in such a message, which the agent enforces in the same way."""
 CANCEL_AGAIN_S = 2.0
 """Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
 MAX_CANCELLATIONS = 5
@@ -233,7 +233,8 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
         try:
             value = await phase.handler(context)
         except EarlyStop as early_stop:
-            stop, value = True, early_stop.value
+            stop = True
+            value = early_stop.value
     return await encode_result(phase, context, value, stop)
 
 
@@ -276,7 +277,8 @@ def _encode_keyed(values: Any, decimals: int | None) -> bytes:
         kept, invalid = drop_invalid_items(scaled)
         if not kept:
             raise
-        encoded, problems = KEYED.encode(kept), problems + invalid
+        encoded = KEYED.encode(kept)
+        problems = problems + invalid
     if problems:
         DROPPED_KEYS.set(
             f"Left out {len(problems)} of {len(values)} keys: {' '.join(problems[:MAX_REPORTED_KEYS])}"

@@ -20,8 +20,8 @@ from hourglass.errors import HandlerError, HourglassError
 from hourglass.workflow.identifiers import Address
 
 INITIAL_PROBE_INTERVAL_S = 0.1
-MAX_PROBE_INTERVAL_S = 1.0
 """Initial interval between health checks while the performer is starting."""
+MAX_PROBE_INTERVAL_S = 1.0
 
 
 log = structlog.get_logger(__name__)

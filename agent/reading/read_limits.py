@@ -14,12 +14,14 @@ MAX_READS = 100
 """Maximum number of other reads."""
 MAX_BYTES = 1_048_576
 """Maximum total number of bytes that one handler call may read, including revert data."""
-MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
-"""How far back an event query may reach, in blocks and in seconds. A query is allowed if it meets either limit. Seconds
-are measured by block timestamps, so all operators get the same result.
-"""
-MAX_BLOCKS_AGO, MAX_SECONDS_AGO = 64, 720
-"""`ago` reaches a block that meets either limit. On Ethereum, that is half of the states that a pruned node keeps."""
+MAX_BLOCKS = 500_000
+"""How many blocks back an event query may reach. A query is allowed if it meets this limit or `MAX_LOOK_BACK_S`."""
+MAX_LOOK_BACK_S = 7 * 86_400
+"""How far back a query may reach by block timestamps, which give all operators the same result."""
+MAX_BLOCKS_AGO = 64
+"""How many blocks back `ago` reaches. On Ethereum, that is half of the states that a pruned node keeps."""
+MAX_SECONDS_AGO = 720
+"""`ago` also reaches a block beyond `MAX_BLOCKS_AGO` if the block is at most this old."""
 
 
 @dataclass(slots=True)

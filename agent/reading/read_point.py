@@ -52,8 +52,12 @@ MAX_INTERPOLATION_STEPS = 8
 """Number of interpolation steps when searching for a block by timestamp, before falling back to bisection."""
 POLL_S = 0.5
 """Seconds between reads of the head while any tick waits. All ticks share these reads."""
-WAIT_SHARE, MAX_WAIT_S = 0.75, 15.0
-"""Limits on one wait. The refusal must reach the aggregators within the tick's window. They then repeat the request."""
+WAIT_SHARE = 0.75
+"""The share of the tick's remaining window that one wait may take. The refusal must reach the aggregators within the
+window. They then repeat the request.
+"""
+MAX_WAIT_S = 15.0
+"""The limit on one wait, however long the window is."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,10 +23,20 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ReferenceTimestamp
 from messages.types import ReportRequest
 
-CONSUMER, CERTIFIED = 1, 3
-"""Field positions in the contract's `Report`."""
-ACCOUNT, CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 0, 3, 9, 10, 11
-"""Field positions in the contract's `Consumer` and `CertifiedResult` structs."""
+CONSUMER = 1
+"""The position of `consumer` in the contract's `Report`."""
+CERTIFIED = 3
+"""The position of `certified` in `Report`."""
+ACCOUNT = 0
+"""The position of `account` in the contract's `Consumer`."""
+CONFIRMATIONS = 3
+"""The position of `confirmations` in `Consumer`."""
+PHASE_STARTED_AT = 9
+"""The position of `phaseStartedAt` in the contract's `CertifiedResult`."""
+PAYLOAD = 10
+"""The position of `payload` in `CertifiedResult`."""
+RESULT = 11
+"""The position of `result` in `CertifiedResult`."""
 
 
 @dataclass(frozen=True, slots=True)

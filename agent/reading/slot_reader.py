@@ -148,7 +148,8 @@ class SlotReader:
         try:
             reading = await self._confirm_stream(slot, began - REFRESH_S)
             if reading is None:
-                began, head = loop.time(), self.scanned_head
+                began = loop.time()
+                head = self.scanned_head
                 reading = SlotRead(known.keep_cause(await self._read_phase(slot)), began, head)
             snapshot = reading.snapshot
             self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
@@ -231,7 +232,8 @@ class SlotReader:
                 Reason.NOT_AHEAD,
                 "Neither the state machine nor the RPC endpoint can simulate the start of the phase.",
             )
-        (real, *real_others), (view, *others) = views[: len(indices)], views[len(indices) :]
+        real, *real_others = views[: len(indices)]
+        view, *others = views[len(indices) :]
         if real.status is not PhaseStatus.PENDING or view.status is not PhaseStatus.ACTIVE:
             return None
         # Results are taken from the contract's state, so a certificate that it rejected leaves no trace.

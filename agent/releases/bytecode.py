@@ -60,7 +60,8 @@ async def compile_packages(
                     break
                 folders.add(source.parent)
                 batch.append((source, compiled))
-                done, batch_bytes = done + 1, batch_bytes + len(compiled)
+                done += 1
+                batch_bytes += len(compiled)
                 if batch_bytes >= BATCH_BYTES:
                     await in_thread(_write, batch)
                     batch = []

@@ -87,7 +87,9 @@ class CreatorReleases:
             self.state.runtime = runtime
             for job in self.state.jobs:
                 job.is_outdated = True
-        self.state.config, self.state.listings, self.state.shared = config, config.listings, shared
+        self.state.config = config
+        self.state.listings = config.listings
+        self.state.shared = shared
         self.state.retries = Retries()
         self.state.wake.set()
 

@@ -177,7 +177,8 @@ class ReleaseManager(Releases):
             is_retry = False
             try:
                 changed = changed_settings()
-                is_retry, pending = changed is None, changed or pending
+                is_retry = changed is None
+                pending = changed or pending
                 if pending is not None and pending != self._config:
                     await self._apply_change(pending)
                     log.info("applied the changed `releases` setting", creators=len(pending.creators))

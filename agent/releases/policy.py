@@ -28,8 +28,10 @@ FREE_FAILURES = 8
 """Consecutive failures of one creator's releases after which all of that creator's retries share a backoff."""
 RETRY_RESERVE = 0.5
 """The part of a creator's budget that retries leave for new releases."""
-ATTEMPT_COST_S, TRIAL_START_COST_S = 0.02, 0.2
-"""CPU seconds charged for the unmeasured work of a background attempt, and of starting its process."""
+ATTEMPT_COST_S = 0.02
+"""The CPU time that is charged for the unmeasured work of a background attempt."""
+TRIAL_START_COST_S = 0.2
+"""The CPU time that is charged for starting the attempt's process."""
 MAX_STEP_S = 300
 """Limits how much review time one chain read can add: this many seconds plus the poll interval. A longer gap between
 reads means that the agent was suspended or that its endpoint lagged.

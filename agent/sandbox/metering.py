@@ -37,7 +37,8 @@ def metered(work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
         finally:
             quota.charge_cpu(time.thread_time() - began, quota.event_loop.measured_s - measured_s)
         try:
-            resume, value = steps.send, (yield awaited)
+            value = yield awaited
+            resume = steps.send
         except BaseException as error:
             resume = steps.throw
             value = error

@@ -16,10 +16,10 @@ BYTES_PER_TOKEN = 200
 """Number of output bytes that cost one token of the rate limit. Long lines cost more, which limits how fast the log
 grows.
 """
-DISCARD_BYTES, DISCARD_INTERVAL_S = 65_536, 0.05
-"""The number of bytes discarded at a time when output exceeds the rate limit, and the pause between reads. A process
-that writes faster is blocked.
-"""
+DISCARD_BYTES = 65_536
+"""The number of bytes discarded at a time when output exceeds the rate limit."""
+DISCARD_INTERVAL_S = 0.05
+"""The pause between those reads. A process that writes faster is blocked."""
 DROPPED = "handler output exceeds the rate limit and is dropped"
 DROPPED_TOKENS = 100
 """Rate limit tokens charged for each warning about dropped output. This allows one warning every five seconds."""

@@ -25,12 +25,16 @@ CPU_BURST_S = 1.0
 """Seconds of CPU time that an author's processes may use in a burst after being idle."""
 LOG_LINES_PER_S = 20
 LOG_BURST = 1_000
-MESSAGES_PER_S, MESSAGE_BURST = 2_000, 2_000
-"""The average rate and the burst size of unrequested messages that an author's processes may send to the agent. At this
-rate, handling them takes a few percent of the agent's time.
+MESSAGES_PER_S = 2_000
+"""The average rate of unrequested messages that an author's processes may send to the agent. At this rate, handling
+them takes a few percent of the agent's time.
 """
-STARTS_PER_S, START_BURST = 1, 16
-"""The average rate and the burst size of an author's process starts."""
+MESSAGE_BURST = 2_000
+"""The number of such messages that may arrive in a burst."""
+STARTS_PER_S = 1
+"""The average rate of an author's process starts."""
+START_BURST = 16
+"""The number of starts that may follow each other without a wait."""
 STARTS_PER_VIOLATION = 2
 """The number of starts that an author loses when the agent kills a process for a violation."""
 MESSAGES_PER_THREAD = 4

@@ -59,27 +59,35 @@ O_LARGEFILE = 0o400000 if os.uname().machine == "aarch64" else 0o100000
 """The kernel's value, which musl passes and F_GETFL returns. glibc defines the flag as 0."""
 OPEN_OPTIONS = os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY | os.O_NOFOLLOW | os.O_DIRECTORY | O_LARGEFILE
 WRITE_OPTIONS = OPEN_OPTIONS | os.O_CREAT | os.O_EXCL | os.O_APPEND | os.O_TRUNC
-FUTEX_COMMANDS, FUTEX_PI_COMMANDS = (0, 1, 9, 10), (6, 7, 8, 11, 12, 13)
-"""FUTEX_WAIT, WAKE, WAIT_BITSET and WAKE_BITSET; and those with priority inheritance, which reach CVE-2026-43499."""
+FUTEX_COMMANDS = (0, 1, 9, 10)
+"""FUTEX_WAIT, WAKE, WAIT_BITSET and WAKE_BITSET."""
+FUTEX_PI_COMMANDS = (6, 7, 8, 11, 12, 13)
+"""The commands with priority inheritance, which reach CVE-2026-43499."""
 FUTEX_REQUEUE = 3
 FUTEX_PRIVATE = 0x80
 FUTEX_CLOCK_REALTIME = 0x100
 AF_UNIX = 1
 SOCK_STREAM = 1
-MSG_DONTWAIT, MSG_WAITALL, MSG_NOSIGNAL = 0x40, 0x100, 0x4000
-"""The allowed flags of `sendto` and `recvfrom`. MSG_OOB reaches CVE-2025-38236."""
-FCNTL_COMMANDS, F_SETFL = (0, 1, 2, 3, 1030), 4
+# The allowed flags of `sendto` and `recvfrom`. MSG_OOB reaches CVE-2025-38236.
+MSG_DONTWAIT = 0x40
+MSG_WAITALL = 0x100
+MSG_NOSIGNAL = 0x4000
+FCNTL_COMMANDS = (0, 1, 2, 3, 1030)
 """F_DUPFD, F_GETFD, F_SETFD, F_GETFL and F_DUPFD_CLOEXEC take any argument. Other `fcntl` commands can take locks or
 signal other processes.
 """
+F_SETFL = 4
+"""This `fcntl` command is allowed only with flags that `open` may have too."""
 IOCTL_REQUESTS = (0x5401, 0x541B, 0x5421, 0x5450, 0x5451)
 """The allowed `ioctl` requests: TCGETS, FIONREAD, FIONBIO, FIONCLEX and FIOCLEX."""
 PRCTL_OPTIONS = (15, 16)
 """The allowed `prctl` options, which set and get a thread's name: PR_SET_NAME and PR_GET_NAME."""
 MEMORY_ADVICE = (0, 1, 2, 3, 4, 8, 14, 15, 16, 17)
 """The allowed `madvise` values. None of them can evict or corrupt memory pages shared with other processes."""
-CLOCK_OF_TASK, CLOCK_OF_THREAD = 0x80000000, 0x4
-"""Bits of a clock ID that names a task. The kernel shows any process's CPU clock, but only the caller's threads'."""
+CLOCK_OF_TASK = 0x80000000
+"""The bit of a clock ID that names a process or a thread. The kernel shows any process's CPU clock."""
+CLOCK_OF_THREAD = 0x4
+"""The bit that makes such an ID name a thread. The kernel shows only the clocks of the caller's own threads."""
 SLEEP_CLOCKS = (0, 1, 7)
 """CLOCK_REALTIME, MONOTONIC and BOOTTIME. Sleeping on a CPU clock would reach the kernel's POSIX CPU timers."""
 OWN_SIGNALS = ("SIGABRT", "SIGALRM", "SIGINT", "SIGKILL", "SIGSEGV", "SIGTERM", "SIGUSR1", "SIGUSR2")

@@ -12,8 +12,10 @@ import struct
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-RECEIVE, SEND = 0xC0502100, 0xC0182101
-"""SECCOMP_IOCTL_NOTIF_RECV and SECCOMP_IOCTL_NOTIF_SEND, which are the same on x86-64 and arm64."""
+RECEIVE = 0xC0502100
+"""SECCOMP_IOCTL_NOTIF_RECV, which is the same on x86-64 and arm64."""
+SEND = 0xC0182101
+"""SECCOMP_IOCTL_NOTIF_SEND, which is also the same on both."""
 NOTIFICATION_BYTES = 80
 CONTINUE = 1
 

@@ -60,12 +60,18 @@ IDLE_TIMEOUT_S = 600.0
 """Idle timeout of a connection. A live agent sends a heartbeat every few seconds."""
 FRAME_TIMEOUT_S = 5.0
 """Timeout for receiving the rest of a frame after its header, and for sending a response."""
-SOCKET_MODE, SHARED_SOCKET_MODE = 0o600, 0o666
-"""Socket file modes. If `users` is set, anyone can connect, and the server checks the peer's user ID."""
+SOCKET_MODE = 0o600
+"""The socket file's mode unless `users` is set."""
+SHARED_SOCKET_MODE = 0o666
+"""The mode if `users` is set. Anyone can then connect, and the server checks the peer's user ID."""
 CREDENTIALS = struct.Struct("4xI")
 """The start of Linux's `struct ucred` and of macOS's `struct xucred`. The second field of both is the user ID."""
-SOL_LOCAL, LOCAL_PEERCRED, XUCRED_BYTES = 0, 1, 76
-"""From macOS's sys/un.h and sys/ucred.h."""
+SOL_LOCAL = 0
+"""The level of a Unix socket's options, from macOS's sys/un.h."""
+LOCAL_PEERCRED = 1
+"""The option that returns the peer's credentials, from the same file."""
+XUCRED_BYTES = 76
+"""The size of `struct xucred`, from macOS's sys/ucred.h."""
 
 log = structlog.get_logger(__name__)
 

@@ -221,7 +221,8 @@ def sandbox_families(releases: Releases, local: Sequence[Quota]) -> Iterator[Fam
         (f"local-{number}", "workers"): quota for number, quota in enumerate(local, start=1)
     }
     for creator, summary in creators.items():
-        quotas[creator, "workers"], quotas[creator, "host"] = summary.workers, summary.host
+        quotas[creator, "workers"] = summary.workers
+        quotas[creator, "host"] = summary.host
     used = {labels: quota.usage for labels, quota in quotas.items()}.items()
     limits = {labels: quota.limits for labels, quota in quotas.items()}.items()
     yield SANDBOX_MEMORY.with_samples({labels: usage.memory_bytes for labels, usage in used})

@@ -78,7 +78,9 @@ class AgentSpans:
         work = _current_trace.get()
         if work is not None and name not in UNTRACED_STEPS:
             done = work.span.child(name)
-            done.started_at, done.ended, done.reason = began, done.started_at, reason
+            done.ended = done.started_at  # a new span starts now, which is when the step ended
+            done.started_at = began
+            done.reason = reason
             work.steps.append(done)
 
     def publish_span(

@@ -54,7 +54,8 @@ class FullServerDetector:
         """Record that the server dropped this message or rejected it for lack of space, and start retrying."""
         error = BusError(Reason.BUS_FULL, detail)
         if self.error is None:
-            self.error, reason = error, error.reason
+            self.error = error
+            reason = error.reason
             log.error(reason.summary, reason=reason.code, detail=detail, advice=reason.advice)
             self._retry_task = asyncio.create_task(self._retry_until_stored(subject, data), name="full bus")
         return error

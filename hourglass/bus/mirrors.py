@@ -14,10 +14,12 @@ from hourglass.runtime.bounded_connector import bounded_tls_context
 MAX_REDIRECTS = 5
 IDLE_TIMEOUT_S = 10.0
 """The time limit for connecting to a mirror, and for each read."""
-MIN_READ_BYTES, READ_PAUSE_S = 16 * 1024, 0.005
-"""The read size below which a download pauses, and the length of the pause. The pause keeps a mirror that sends single
-bytes from using up the creator's CPU share.
+MIN_READ_BYTES = 16 * 1024
+"""The read size below which a download pauses. The pause keeps a mirror that sends single bytes from using up the
+creator's CPU share.
 """
+READ_PAUSE_S = 0.005
+"""The length of that pause."""
 
 
 def create_mirror_guard(

@@ -63,8 +63,12 @@ STATUS_CONFLICT = "409"
 """The status code (conflict) with which the server ends a pull request, for example if the next message would exceed
 the request's byte limit.
 """
-BATCH_COMPLETED, BYTES_EXHAUSTED = "Batch Completed", "Message Size Exceeds MaxBytes"
-"""The conflicts that end a full request. In a cluster they can overtake its messages, which wait for replication."""
+BATCH_COMPLETED = "Batch Completed"
+"""The conflict that ends a request whose message count is reached. In a cluster it can overtake the request's messages,
+which wait for replication.
+"""
+BYTES_EXHAUSTED = "Message Size Exceeds MaxBytes"
+"""The conflict that ends a request whose byte limit is reached. It can overtake the messages too."""
 
 log = Logger()
 

@@ -13,8 +13,10 @@ ACK_V2_SERVER_VERSION = (2, 16)
 """The first NATS version whose acknowledgement subjects include the account by default. Older versions need a setting
 in `feature_flags`.
 """
-JS_API_PREFIX, FORWARDED_JS_API_PREFIX = "$JS.API.", "$JS.hourglass.API."
-"""Subject prefixes of JetStream requests: as a client sends them, and as a leaf node forwards them."""
+JS_API_PREFIX = "$JS.API."
+"""The subject prefix of a JetStream request, as a client sends it."""
+FORWARDED_JS_API_PREFIX = "$JS.hourglass.API."
+"""The prefix with which a leaf node forwards the request."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,8 +29,10 @@ An operator still accepts the request if its view of the chain lags by up to 15 
 """
 MAX_RESULT_AGE_S = 30 * 86_400
 """Seconds from a phase's start until all cross-chain reports of its result have expired."""
-CERTIFIED, PHASE_STARTED_AT = 3, 9
-"""Field indices in the contract's `Report` and `CertifiedResult` structs."""
+CERTIFIED = 3
+"""The position of `certified` in the contract's `Report`."""
+PHASE_STARTED_AT = 9
+"""The position of `phaseStartedAt` in the contract's `CertifiedResult`."""
 
 
 def valid_expiries(report: Sequence[Any], now: ChainTime) -> tuple[ChainTime, ...]:

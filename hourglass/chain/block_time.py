@@ -26,10 +26,11 @@ MIN_BLOCK_S = 0.1
 SAMPLE_BLOCKS = 1_000
 """Number of blocks between the two headers that `measure_block_time_s` compares."""
 MEDIAN_BLOCKS = 6
-MEAN_WINDOW_S, MIN_MEAN_WINDOW_S = 30, 4
-"""The maximum and minimum time spans over which the block time is averaged.
-
-Block timestamps are whole seconds, so measuring a block time below one second takes several seconds of blocks.
+MEAN_WINDOW_S = 30
+"""The longest time span over which the block time is averaged."""
+MIN_MEAN_WINDOW_S = 4
+"""The shortest span. Block timestamps are whole seconds, so measuring a block time below one second takes several
+seconds of blocks.
 """
 INTERPOLATIONS = 8
 """Number of interpolation steps in a block search before the search falls back to bisection."""

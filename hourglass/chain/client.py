@@ -73,7 +73,8 @@ class EvmChain(ContractCalls):
         self.latest_workflow = state.latest_workflow
         self.hash_only_phases = state.hash_only_phases
         self.aggregators = state.aggregators
-        self.execution, self.phase = state.execution, state.phase
+        self.execution = state.execution
+        self.phase = state.phase
         self.simulate_phases_after_results = state.simulate_phases_after_results
         self.operator_table = state.operator_table
         self.stored_non_signers = state.stored_non_signers
@@ -82,7 +83,9 @@ class EvmChain(ContractCalls):
         self.is_own_verifier = state.is_own_verifier
         self.is_destination_verifier = state.is_destination_verifier
 
-        self.head, self.block, self.start_block = events.head, events.block, events.start_block
+        self.head = events.head
+        self.block = events.block
+        self.start_block = events.start_block
         self.agreed_head = events.agreed_head
         self.block_by_hash = events.block_by_hash
         self.recent_block = events.recent_block
@@ -152,7 +155,8 @@ class EvmChain(ContractCalls):
             chain = cls(
                 rpc, calls.chain_id, address, machine, tables, aggregator_urls, config.rpc_url, sending, scans
             )
-            chain.head_notifier, chain.max_lag = create_head_notifier(config), config.max_lag
+            chain.head_notifier = create_head_notifier(config)
+            chain.max_lag = config.max_lag
             chain.followed.trusts_logs = config.quorum == 1
             stack.push_async_callback(chain.head_notifier.close)
             yield chain
@@ -207,7 +211,9 @@ class EvmChain(ContractCalls):
     def isolated(self) -> "EvmChain":
         """Return a client for calling an untrusted contract. Its requests do not change the endpoints' health."""
         client = replace(self, rpc=isolated(self.rpc))
-        client.max_lag, client.followed, client._calls.followed = self.max_lag, self.followed, self.followed
+        client.max_lag = self.max_lag
+        client.followed = self.followed
+        client._calls.followed = self.followed
         return client
 
     async def require_related_contract(self, name: str, address: str) -> Address:

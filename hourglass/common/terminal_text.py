@@ -5,8 +5,10 @@ from dataclasses import dataclass
 C0 = range(0x20)
 DELETE = 0x7F
 C1 = range(0x80, 0xA0)
-BIDI_CONTROLS, LINE_SEPARATORS = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
-"""Unicode characters that can disturb terminal output: controls that change the text direction, and line separators."""
+BIDI_CONTROLS = (*range(0x202A, 0x202F), *range(0x2066, 0x206A))
+"""The Unicode characters that change the direction of text, which can disturb terminal output."""
+LINE_SEPARATORS = (0x2028, 0x2029)
+"""Unicode's line separator and paragraph separator."""
 CONTROL_CHAR_REPLACEMENTS = {
     code: "\N{REPLACEMENT CHARACTER}"
     for code in (*C0, DELETE, *C1, *BIDI_CONTROLS, *LINE_SEPARATORS)

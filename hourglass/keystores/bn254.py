@@ -85,7 +85,8 @@ def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool =
     try:
         match kind:
             case Bn254Keystore.EIP2335:
-                plaintext, stored = _decrypt_eip2335(keystore["crypto"], password), keystore.get("pubkey")
+                plaintext = _decrypt_eip2335(keystore["crypto"], password)
+                stored = keystore.get("pubkey")
             case Bn254Keystore.LEGACY:
                 plaintext = decrypt_v3(keystore["crypto"], password)
                 stored = keystore.get("publicKey", keystore.get("pubKey"))

@@ -186,7 +186,8 @@ async def keep_mining(chain: DevelopmentChain) -> None:
     while True:
         await asyncio.sleep(MINING_POLL_S)
         with suppress(ChainError):  # a test may have stopped the chain for a while
-            head, changes = await chain.head_number(), chain.mode_changes
+            head = await chain.head_number()
+            changes = chain.mode_changes
             quiet = quiet + 1 if head == last else 0
             is_due = head - last >= BATCH_THRESHOLD_BLOCKS or quiet >= MAX_IDLE_POLLS
             if is_due and await chain.request("anvil_getAutomine") and chain.mode_changes == changes:

@@ -30,10 +30,10 @@ from messages.subjects import aggregator_consumer_name
 
 START_TIMEOUT_S = 60.0
 PROBE_INTERVAL_S = 0.01
-LOWEST_PORT, HIGHEST_PORT = 20_000, 32_000
-"""The range of ports that tests use. It lies below the ports that operating systems assign automatically, which start
-at 32,768 on Linux.
-"""
+LOWEST_PORT = 20_000
+"""The start of the range of ports that tests use."""
+HIGHEST_PORT = 32_000
+"""The range ends below the ports that operating systems assign automatically, which start at 32,768 on Linux."""
 _ports = itertools.count(secrets.randbelow(HIGHEST_PORT - LOWEST_PORT))
 """The counter from which test ports are taken.
 

@@ -61,7 +61,8 @@ def contract(
         name = name_or_address._abi.contract_name if isinstance(name_or_address, Contract) else ""
         try:
             check_not_unread(name_or_address)
-            address, chain_id = to_address(name_or_address), chain_of(name_or_address, chain_id)
+            address = to_address(name_or_address)
+            chain_id = chain_of(name_or_address, chain_id)
         except ValueError as error:
             raise DefinitionError(f"contract(): {error}.") from error
     try:

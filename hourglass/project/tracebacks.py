@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 PACKAGE = Path(__file__).parents[1]
-MAX_FRAMES, MAX_FRAMES_CHARACTERS = 16, 1_024
-"""Limits on the lines and the text that an agent publishes about an exception's frames."""
+MAX_FRAMES = 16
+"""The most lines that an agent publishes about an exception's frames."""
+MAX_FRAMES_CHARACTERS = 1_024
+"""The most characters of those lines together."""
 MAX_TRACEBACK_CHARACTERS = 3_500
 MAX_CAUSES = 3
 LOAD_ERROR_PREFIX = "load error |"

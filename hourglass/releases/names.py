@@ -22,12 +22,18 @@ from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
 from hourglass.workflow.encoding.abi_json import read_abi
 from hourglass.workflow.encoding.contract_abi import kind_of
 
-MAX_ADDRESSES_BYTES, MAX_ABI_BYTES = 16 * 1024, 64 * 1024
-"""The most JSON that is returned: about 250 addresses and 400 declarations."""
+MAX_ADDRESSES_BYTES = 16 * 1024
+"""The most JSON that is returned for addresses: about 250 of them."""
+MAX_ABI_BYTES = 64 * 1024
+"""The most JSON that is returned for the ABI: about 400 declarations."""
 MAX_BOOLEANS = 256
 MAX_NAME_CHARS = 64
-MAX_CPU_S, MAX_MEMORY_BYTES, NICENESS = 5, 256 * 2**20, 10
+MAX_CPU_S = 5
+"""The CPU time that the process may use."""
+MAX_MEMORY_BYTES = 256 * 2**20
 """The process shares the 1 GiB to which deployments limit an aggregator."""
+NICENESS = 10
+"""Lowers the process's priority below the aggregator's."""
 UNREADABLE = (ValueError, TypeError, AttributeError, SyntaxError, RecursionError, MemoryError)
 
 

@@ -25,8 +25,10 @@ from hourglass.releases.manifest import Dependency
 from hourglass.runtime.work_budget import Work
 
 MAX_PAGE_BYTES = 16 * MIB
-MAX_NAME_LENGTH, MAX_TAGS = 255, 256
-"""Limits on a wheel's file name. Its compressed tag sets expand to every combination."""
+MAX_NAME_LENGTH = 255
+"""The most characters of a wheel's file name."""
+MAX_TAGS = 256
+"""The most tags of a wheel. The compressed tag sets in its name expand to every combination."""
 INDEX_DISCOUNT = 8
 """How many bytes from the operator's index count as one byte of a budget. They do not travel over the bus."""
 SIMPLE_JSON = "application/vnd.pypi.simple.v1+json"

@@ -33,8 +33,10 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, B
 from hourglass.workflow.limits import MAX_RESULT_BYTES
 
 MAX_TOPICS = 4
-MAX_GROUP_CALLS, MAX_GROUPED_CALLDATA_BYTES = 1_000, 4_000
-"""These limits keep a group within one message to the agent, which has at most 1,024 items per list and 4 MiB."""
+MAX_GROUP_CALLS = 1_000
+"""Keeps a group within one message to the agent, which has at most 1,024 items per list."""
+MAX_GROUPED_CALLDATA_BYTES = 4_000
+"""A call with more calldata travels alone, so that a full group stays within a message's 4 MiB."""
 MAX_OPEN_SINGLE_CALLS = 32
 """The agent limits a process's open messages, and an endpoint that cannot batch leaves every call to be made alone."""
 Response = dict[str, Any]

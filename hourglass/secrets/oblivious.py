@@ -196,7 +196,8 @@ class Haystack:
         decoded = bytearray(len(self._text) + 1)
         starts = defaultdict[int, bytearray](lambda: bytearray(b"1" * len(self._text)))
         for count, (start, end, code) in enumerate(escapes_in(self._text), 1):
-            decoded[end], starts[end - start][start] = code & 0xFF, ord("0")
+            decoded[end] = code & 0xFF
+            starts[end - start][start] = ord("0")
             if not count % ESCAPES_PER_STEP:
                 yield
         if starts:

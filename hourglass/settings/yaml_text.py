@@ -94,7 +94,8 @@ class YamlText:
                 and "end of" in problem
                 and opened
             ):
-                problem, place = "this quote is never closed", _to_position(opened)
+                problem = "this quote is never closed"
+                place = _to_position(opened)
             # Drop the original exception, because it quotes lines that may contain secrets.
             raise YamlTextError(QUOTED.sub(_redact_quoted, problem), place) from None
 

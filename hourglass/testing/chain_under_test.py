@@ -15,9 +15,12 @@ from hourglass.workflow.streams.series import encode_continuous_metadata
 
 WEIGHTS = (10, 20, 30, 40, 50)
 """The stakes of the operators of `SET`, in index order."""
-SET, OTHER_SET, NO_SET = 1, 2, 3
-"""The numbers of the operator sets used in tests. `SET` and `OTHER_SET` have an operator table, and `NO_SET` has none.
-"""
+SET = 1
+"""The number of the operator set that most tests use. It has an operator table."""
+OTHER_SET = 2
+"""The number of a second operator set with a table."""
+NO_SET = 3
+"""The number of an operator set without a table."""
 FOREIGN_AVS = Address(b"\xfa" * 20)
 MAIN_SET_ID = OperatorSetId(LOCAL_AVS, SET)
 OTHER_SET_ID = OperatorSetId(LOCAL_AVS, OTHER_SET)

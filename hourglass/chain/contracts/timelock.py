@@ -19,8 +19,10 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 ZERO_WORD = bytes(WORD_BYTES)
 COUNTED_SALTS = 32
 """How many repetitions of the same calls `with_salt` allows for."""
-UNSET, DONE = 0, 1
-"""The values of `getTimestamp` for an operation that is unknown or cancelled, and for an executed one."""
+UNSET = 0
+"""The value of `getTimestamp` for an operation that is unknown or cancelled."""
+DONE = 1
+"""The value of `getTimestamp` for an executed operation."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,8 +19,10 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRE
 
 IMPLEMENTATION_SLOT = int.from_bytes(keccak(b"eip1967.proxy.implementation"), "big") - 1
 """The proxy's storage slot for the implementation address (ERC-1967)."""
-MACHINE, PARTS = "WorkflowStateMachine", ("WorkflowRegistry", "TriggerConditions")
-"""Names of the implementation contract and of the helper contracts that it calls."""
+MACHINE = "WorkflowStateMachine"
+"""The name of the implementation contract."""
+PARTS = ("WorkflowRegistry", "TriggerConditions")
+"""The names of the helper contracts that the implementation calls."""
 TRUE = (1).to_bytes(WORD_BYTES, "big")
 VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.9.0", "0.10.0")
 """All released contract versions. Upgrading to a later version is always compatible with existing storage, but
@@ -33,11 +35,12 @@ WITH_NUMBERED_VAULTS = "0.4.0"
 
 Executions then store that number instead of the vault's address, which takes less storage.
 """
-GAS_OF_CREATION, GAS_OF_BYTE, GAS_OF_UPGRADE = 60_000, 20, 100_000
-"""Approximate gas costs of an upgrade: per contract deployment, per byte of creation code, and for the upgrade call.
-
-The cost per byte excludes storing the deployed code.
-"""
+GAS_OF_CREATION = 60_000
+"""The approximate gas of each contract deployment in an upgrade."""
+GAS_OF_BYTE = 20
+"""The approximate gas per byte of creation code, without storing the deployed code."""
+GAS_OF_UPGRADE = 100_000
+"""The approximate gas of the upgrade call."""
 VERSION_NEUTRAL_EVENTS = ("Upgraded", "Initialized", "Paused", "Unpaused", "RoleGranted", "RoleRevoked")
 """Events for storage changes that all versions interpret in the same way."""
 

@@ -26,8 +26,10 @@ CONTROL_ADDRESS = Address(keccak(b"Hourglass call batch")[-ADDRESS_BYTES:])
 """The program's address in the control run. Nobody can deploy a contract there."""
 MAX_INPUT_BYTES = 48_000
 """The control run carries the calls in creation code, which EIP-3860 limits to 49,152 bytes."""
-MAX_RESULT_BYTES, MAX_OUTPUT_BYTES = 65_536, 262_144
-"""A longer result is left to a single call. The program stops once its output exceeds the second size."""
+MAX_RESULT_BYTES = 65_536
+"""A longer result is left to a single call."""
+MAX_OUTPUT_BYTES = 262_144
+"""The program stops once its output exceeds this size."""
 CONTROL_GAS = GAS_CAP // 4
 CAPPED_GAS = GAS_CAP // 2
 ROOMY_GAS = 24_000_000

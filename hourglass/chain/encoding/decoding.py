@@ -128,7 +128,8 @@ def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent
     """
     if name in ("PhaseStarted", "ConditionalTriggerSet"):
         values["operatorSet"] = OperatorSetId(values["avs"], values["operatorSetId"])
-        name, values["waiting"] = "PhaseStarted", name == "ConditionalTriggerSet"
+        values["waiting"] = name == "ConditionalTriggerSet"
+        name = "PhaseStarted"
     elif name == "PhaseFailed":
         values["error"] = machine.error_name(values["errorSelector"])
     if name not in EVENTS:

@@ -11,8 +11,10 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 ViewCall = tuple[Address, bytes]
 """A contract and the calldata for it."""
-MAX_VIEWS, VIEW_GAS = 100, 100_000
-"""A full batch stays below the gas cap even if every view uses all its gas, and a returned byte costs 1,530 gas."""
+MAX_VIEWS = 100
+"""A full batch stays below the gas cap even if every view uses all its gas."""
+VIEW_GAS = 100_000
+"""The gas of each view. It also bounds the result, because a returned byte costs 1,530 gas."""
 RESULT_BYTES = 1 + WORD_BYTES
 """A success flag and a word. The flag comes first, because creation code may not return a leading 0xEF (EIP-3541)."""
 

@@ -31,7 +31,8 @@ class _ArchiveHealth:
     reason: Reason = Reason.CHAIN_UNREACHABLE
 
     def back_off(self, reason: Reason) -> None:
-        self.reason, self.retry_at = reason, loop_time() + BACKOFF_S
+        self.reason = reason
+        self.retry_at = loop_time() + BACKOFF_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,8 @@ class ArchiveFallback(RpcWrapper):
                 if error.reason is Reason.WRONG_CHAIN:  # The stake is on another chain.
                     self._health.is_other_chain = True
                     raise refusal from None
-                error.detail, error.advice = f"{NAME}: {error.detail}", archive_advice(error.reason)
+                error.detail = f"{NAME}: {error.detail}"
+                error.advice = archive_advice(error.reason)
                 raise
 
     async def _request_archive(self, method: str, *parameters: Any) -> Any:

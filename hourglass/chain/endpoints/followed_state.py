@@ -64,7 +64,9 @@ class FollowedState:
 
     def share(self, head: Block, until: float) -> None:
         """Record a head whose logs the watcher has read."""
-        self._head, self.until, self.first_block = head, until, self.first_block or head.number
+        self._head = head
+        self.until = until
+        self.first_block = self.first_block or head.number
         if self.trusts_logs:
             self.logs.advance(head.number)
 

@@ -23,8 +23,10 @@ MIN_REPOLL_DELAY_S = 0.05
 """Minimum delay before the next read if the active endpoint does not have the announced block yet."""
 STALL_TIMEOUT_S = 10.0
 """A subscription is renewed after it has lagged behind the chain for this many seconds."""
-INITIAL_BACKOFF_S, MAX_BACKOFF_S = 1.0, 30.0
-"""Initial and maximum backoff before resubscribing. The backoff doubles after each failure."""
+INITIAL_BACKOFF_S = 1.0
+"""The first backoff before resubscribing. It doubles after each failure."""
+MAX_BACKOFF_S = 30.0
+"""The longest backoff before resubscribing."""
 
 log = Logger()
 
@@ -147,7 +149,8 @@ class HeadNotifier:
             await asyncio.sleep(backoff.next_delay_s())
 
     def _notify(self, newest: BlockNumber | None) -> None:
-        self.newest, self._notified_at = newest, loop_time()
+        self.newest = newest
+        self._notified_at = loop_time()
         self.count += 1
         for woken in self._waiting:
             woken.set()

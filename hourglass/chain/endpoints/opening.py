@@ -27,8 +27,10 @@ connection_wrapper: ContextVar[Callable[[ConnectionConfig, RpcConnection], RpcCo
 """A function that wraps every connection of `open_endpoints`. Commands use it to read simulated state."""
 
 
-NODE_WAIT_S, HANDLER_WAIT_S = 30.0, 10.0
-"""How long a rate-limited request is repeated. A handler's request keeps its place in the budget while it waits."""
+NODE_WAIT_S = 30.0
+"""How long a node repeats a rate-limited request."""
+HANDLER_WAIT_S = 10.0
+"""How long a handler's request is repeated. It keeps its place in the budget while it waits."""
 
 
 @asynccontextmanager

@@ -23,12 +23,16 @@ from hourglass.common.logger import Logger
 
 FIRST_BACKOFF_S = 0.25
 MAX_BACKOFF_S = 4.0
-FIRST_RATE, MIN_RATE = 8.0, 0.5
-"""Requests per second. The first halving starts from the last second's responses, but from at least `FIRST_RATE`.
-At `MIN_RATE`, six nodes that share a key use half of the smallest common plan, which serves about six calls a second.
+FIRST_RATE = 8.0
+"""Requests per second. The first halving starts from the last second's responses, but from at least this rate."""
+MIN_RATE = 0.5
+"""Requests per second. At this rate, six nodes that share a key use half of the smallest common plan, which serves
+about six calls a second.
 """
-DOUBLING_S, PACED_FOR_S = 5.0, 60.0
-"""The time in which the rate doubles, and the time without a refusal after which requests no longer wait."""
+DOUBLING_S = 5.0
+"""The time in which the rate doubles."""
+PACED_FOR_S = 60.0
+"""The time without a refusal after which requests no longer wait."""
 
 _max_wait_s: ContextVar[float] = ContextVar("max_wait_s", default=inf)
 
@@ -80,7 +84,8 @@ class Pacer:
             try:
                 response = await send()
             except RateLimitedError as error:
-                self._refused_since, self._refused_at = min(self._refused_since, loop_time()), loop_time()
+                self._refused_since = min(self._refused_since, loop_time())
+                self._refused_at = loop_time()
                 # Concurrent requests count once. So does a request that is refused again and again, as one that costs
                 # more than a plan's burst would otherwise stall all others.
                 if backoff.failures == 0 and sent_at > self._slowed_at:
@@ -118,7 +123,8 @@ class Pacer:
             log.warning("requests to the endpoint are paced", reason=error.reason.code, detail=error.detail)
         self._forget_old_responses()
         self._rate = max(MIN_RATE, min(rate, max(FIRST_RATE, len(self._served_at))) / 2)
-        self._refusal, self._slowed_at = error.detail, loop_time()
+        self._refusal = error.detail
+        self._slowed_at = loop_time()
         self._next_at = max(self._next_at, loop_time() + min(error.retry_after_s, MAX_BACKOFF_S))
 
     def _forget_old_responses(self) -> None:

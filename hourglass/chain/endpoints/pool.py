@@ -48,8 +48,10 @@ from hourglass.reasons import PROVIDER_LIMIT_REASONS, RETRYABLE_RPC_REASONS, Rea
 INITIAL_BACKOFF_S = 1.0
 MAX_BACKOFF_S = 60.0
 """Maximum time for which an endpoint is marked unhealthy. The time doubles with each consecutive failure."""
-PASSING_FAILURES, PASSING_S = 3, 10.0
-"""A missing quorum is blamed on a rate limit this recent, unless the endpoint has failed more often in a row."""
+PASSING_FAILURES = 3
+"""An endpoint that has failed more often in a row is no longer taken to be merely rate-limited."""
+PASSING_S = 10.0
+"""A missing quorum is blamed on a rate limit that is this recent."""
 STRAGGLER_GRACE_S = 1.0
 """Seconds to wait for the remaining endpoints once enough endpoints have responded."""
 HEAD_COMPARISON_INTERVAL_S = 15.0

@@ -137,7 +137,8 @@ class FollowedBlocks:
         self._blocks.append(block)
         # Several blocks give no estimate only if they are less than a second apart, which disproves a longer one.
         previous_s = self.block_s if len(self._blocks) < 2 else min(self.block_s, 1.0)
-        self.unchecked, self.block_s = None, estimate_block_time_s(self._blocks) or previous_s
+        self.unchecked = None
+        self.block_s = estimate_block_time_s(self._blocks) or previous_s
         # Keep only as many blocks as event consumers can rewind.
         while len(self._blocks) > MAX_REWIND_SPAN.to_blocks(self.block_s):
             self._blocks.popleft()

@@ -21,17 +21,16 @@ MAX_SLOT_S = 15
 
 Longer regular intervals suggest a chain that mines on demand and receives periodic transactions.
 """
-MIN_STREAK, MAX_STREAK = 2, 64
-"""Minimum and maximum number of equally spaced blocks that must be seen before polls are skipped.
-
-The required number doubles whenever a block arrives earlier than predicted.
+MIN_STREAK = 2
+"""The number of equally spaced blocks that must be seen before polls are skipped."""
+MAX_STREAK = 64
+"""The limit of that number, which doubles whenever a block arrives earlier than predicted."""
+EARLIER_S = 0.03
+"""Subtracted from the delay before a slot's first poll if that poll found the new block. The step doubles with each
+consecutive success.
 """
-EARLIER_S, LATER_S = 0.03, 0.3
-"""Steps by which the delay before a slot's first poll is adjusted.
-
-`EARLIER_S` is subtracted if the poll found the new block, and doubles with each consecutive success. `LATER_S` is added
-if the poll came too early.
-"""
+LATER_S = 0.3
+"""Added to that delay if the poll came too early."""
 DELAY_SAMPLE_COUNT = 256
 PUNCTUAL_S = 2.0
 MAX_ADDED_S = 0.2

@@ -464,7 +464,8 @@ def _keep_completed(plan: ResumePlan, available: Mapping[str, PastResult]) -> Re
         elif (
             phase.name in available and phase.name not in plan.expired and _can_sign_again(definition, index)
         ):
-            kept[phase.name], known[index] = available[phase.name], available[phase.name].signed
+            kept[phase.name] = available[phase.name]
+            known[index] = available[phase.name].signed
     return ResumePlan(plan.workflow, kept, plan.barred, plan.expired)
 
 

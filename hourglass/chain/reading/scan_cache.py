@@ -135,8 +135,12 @@ class ScanCache:
         self._epoch = ""
         self._depth = 0
         self._settled = -1
-        self._url, self._limit, self._measured_at = "", 0, 0.0
-        """The active endpoint and its limit."""
+        self._url = ""
+        """The active endpoint."""
+        self._limit = 0
+        """The most blocks that the endpoint searches in one request, or 0 if no limit is known."""
+        self._measured_at = 0.0
+        """The Unix time at which the limit was measured."""
 
     @property
     def narrow_range(self) -> int:
@@ -229,7 +233,9 @@ class ScanCache:
             if block and block.hash.hex() == known[1]:
                 anchor = max(known, [*anchor[:2], known[2]])
         self._store.save(f"{self._name} anchor", anchor)
-        self._epoch, self._settled, self._checked_head = str(anchor[2]), settled.number, head
+        self._epoch = str(anchor[2])
+        self._settled = settled.number
+        self._checked_head = head
 
     async def _fetch(self, reader: _EventReader, query: dict[str, Any], first: int, last: int) -> Any:
         blocks = last - first + 1
@@ -253,7 +259,8 @@ class ScanCache:
 
     def _set_limit(self, url: str, blocks: int) -> None:
         if url == self._url:
-            self._limit, self._measured_at = blocks, time.time()
+            self._limit = blocks
+            self._measured_at = time.time()
             self._store.save(self._key("limit"), (blocks, self._measured_at))
 
     def _key(self, subject: str) -> str:

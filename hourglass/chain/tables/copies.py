@@ -34,8 +34,10 @@ ROUTE = "/tables/{avs}/{number}/{timestamp}"
 MAX_COPY_BYTES = 4 * 2**20
 """A row with one weight takes under 500 bytes."""
 MAX_CACHED_COPIES = 64
-CONNECT_TIMEOUT_S, FETCH_TIMEOUT_S = 2.0, 15.0
-"""An aggregator may have to rebuild the table before it responds."""
+CONNECT_TIMEOUT_S = 2.0
+"""The time limit for connecting to an aggregator."""
+FETCH_TIMEOUT_S = 15.0
+"""The time limit for a table. An aggregator may have to rebuild the table before it responds."""
 PROBE_TIMEOUT_S = 3.0
 
 log = Logger()

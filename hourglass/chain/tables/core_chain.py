@@ -129,7 +129,8 @@ async def configured_table_reader(
             raise
         # The pool verifies the chain ID once the archive is back.
         pool = await open_endpoints(archive, stack, lazy=True, always_pooled=True)
-        rpc, chain_id = ErrorAdviceRpc(pool, archive_advice), calls.chain_id
+        rpc = ErrorAdviceRpc(pool, archive_advice)
+        chain_id = calls.chain_id
     core = replace(calls, rpc=rpc)
     if may_fall_back and chain_id == calls.chain_id:
         return open_table_reader(config, chain_id, _CoreWithFallback(core, calls).call)

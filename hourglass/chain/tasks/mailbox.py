@@ -76,7 +76,9 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
         step = 1
         # Search backward from the head before bisecting, because many nodes have pruned the oldest blocks.
         while low and not await is_older(low):
-            low, high, step = max(0, low - step), low, 2 * step
+            high = low
+            low = max(0, low - step)
+            step *= 2
         return await bisect_blocks(self, low, high, oldest)
 
     def build_logged_event(self, log: Json, name: str, f: Json) -> LoggedTaskEvent | None:

@@ -33,14 +33,20 @@ async def upkeep(ctx: Context) -> Call | None:
     await ctx.chain.balance(ctx.operator)
     return None
 """
-STEP_STREAMS, STEP_WARM_UP_S, STEP_S = 10, 3, 5
-"""The search for the capacity adds at least this many streams, waits, and then counts their values."""
+STEP_STREAMS = 10
+"""Each step of the search for the capacity adds at least this many streams."""
+STEP_WARM_UP_S = 3
+"""How long a step waits before it counts the streams' values."""
+STEP_S = 5
+"""How long a step counts."""
 KEPT_UP_SHARE = 0.9
 WARM_UP_S = 15
 REMAINING_STREAMS = 3
 """The number of streams that continue after the load has ended."""
-FRESH_S, FRESH_TICKS = 1, 3
-"""A stream is fresh once this many consecutive ticks were each certified within `FRESH_S`."""
+FRESH_S = 1
+"""A tick is fresh if it is certified within this time."""
+FRESH_TICKS = 3
+"""A stream is fresh after this many consecutive fresh ticks."""
 RECOVERY_TIMEOUT_S = 45
 
 

@@ -192,7 +192,9 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
 
 def clear_faults(world: SimulatedNetwork) -> None:
     """Clear all active faults and cancel planned crashes. Killed nodes restart on their own."""
-    world.hub.up, world.hub.full, world.hub.faults = True, False, Faults()
+    world.hub.up = True
+    world.hub.full = False
+    world.hub.faults = Faults()
     world.ledger.drop_transactions = world.is_overloaded = False
     world.ledger.code.update(CONSUMER_CODE)
     if world.destination_chain is not None:

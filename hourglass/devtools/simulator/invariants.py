@@ -369,7 +369,8 @@ class InvariantChecker:
         """Check the operators' pay from the at-cost vault, and count its transactions."""
         books = self.vault.check_payouts()
         counts = self.counts
-        counts.recounts, counts.payouts = books.counts["Recounted"], books.counts["PoolPaid"]
+        counts.recounts = books.counts["Recounted"]
+        counts.payouts = books.counts["PoolPaid"]
         counts.corrections += books.counts["AbsencesCorrected"]
         counts.refunds += sum(
             escrow.held_until > 0 for escrow in self.ledger.latest_block.state.at_cost.escrows.values()

@@ -260,7 +260,8 @@ class SimulatedNetwork:
             ledger.mine()
             if world.paid_streams is not None:
                 world.paid_streams.sponsor_schedules()
-        world.final_block, world.started_at = ledger.head.number, ledger.head.timestamp
+        world.final_block = ledger.head.number
+        world.started_at = ledger.head.timestamp
         checker.oracle.epoch = world.started_at
         for index, (own_keys, disk) in enumerate(zip(keys, disks, strict=True)):
             world.agents.append(world._build_agent(index, own_keys, disk, index in byzantine_indexes))

@@ -54,8 +54,10 @@ CALM_SHARE = 4
 """Sets the share of executions that start after the heavy faults have ended: one in `CALM_SHARE`. These executions must
 complete.
 """
-ATTEMPTS, DEPTH = 3, 4
-"""The maximum number of attempts per phase, and the length of the longest chain of dependent phases."""
+ATTEMPTS = 3
+"""The maximum number of attempts per phase."""
+DEPTH = 4
+"""The length of the longest chain of dependent phases."""
 EXECUTION_TIMEOUT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
 """Time limit for every execution to end, whether by completing or by timing out."""
 

@@ -43,7 +43,9 @@ WATCH_INTERVAL_S = 6
 WATCH_DEPTH = 2
 WATCH_MAX_AGE_S = 24
 WATCH_GAS_LIMIT = 400_000
-WATCH_RESTART_S, WATCH_TIMEOUT_S = 45, 80
+WATCH_RESTART_S = 45
+"""The time between the starts of a watch's executions."""
+WATCH_TIMEOUT_S = 80
 """An execution ticks for a minute, so its last ticks alternate with those of its successor."""
 MAX_ALARM_LAG_S = 3
 """The longest time by which an honest operator sees the keeper's alarms begin and end later than another."""

@@ -191,8 +191,10 @@ RECEIVER = "hourglass"
 ZERO_TIME = "0001-01-01T00:00:00Z"
 """The zero value of Go's time type. Alertmanager uses it as the end time of an alert that is still firing."""
 GROUPED_BY = ("alertname", "instance")
-FNV_OFFSET, FNV_PRIME, FNV_BITS = 0xCBF29CE484222325, 0x100000001B3, 64
-"""Parameters of the 64-bit FNV-1a hash: http://www.isthe.com/chongo/tech/comp/fnv/"""
+# Parameters of the 64-bit FNV-1a hash: http://www.isthe.com/chongo/tech/comp/fnv/
+FNV_OFFSET = 0xCBF29CE484222325
+FNV_PRIME = 0x100000001B3
+FNV_BITS = 64
 SEPARATOR = b"\xff"
 """Separates label names and values in a fingerprint. This byte never occurs in UTF-8."""
 

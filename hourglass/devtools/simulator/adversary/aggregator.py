@@ -206,7 +206,8 @@ class ByzantineAggregator:
         for target in list(find_targets(self.coalition, self.account.address, self.clock())):
             request = target.request
             key = request.slot, request.certified is None
-            self._attacked[key], attacks = request, self._attacks[key]
+            self._attacked[key] = request
+            attacks = self._attacks[key]
             if attacks and self.random.random() >= REPEAT_ATTACK_PROBABILITY / attacks**2:
                 continue
             self._attacks[key] += 1

@@ -65,9 +65,10 @@ MAX_READ_TO_SIGN_S = 2.5
 """The longest time that may pass between an operator's read of the chain and its signature, if no fault affects the
 operator.
 """
-STREAM_REREAD_S, MAX_STREAM_STATE_AGE_S = 16.0, 60.0
-"""An operator reads a stream's state again after the first tick at which the state is 16 s old, and never uses it for
-more than 60 s. Meanwhile it may sign ticks of a stream that has ended or was reorged
+STREAM_REREAD_S = 16.0
+"""An operator reads a stream's state again after the first tick at which the state is this old."""
+MAX_STREAM_STATE_AGE_S = 60.0
+"""An operator never uses an older state. Until then it may sign ticks of a stream that has ended or was reorged
 (docs/reference/streams.md).
 """
 RECOVERY_S = 60.0

@@ -33,8 +33,10 @@ from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
 
 GWEI = 10**9
-RECOUNT_WEI, PAYOUT_WEI = 1_000_000 * 2 * GWEI, 500_000 * 2 * GWEI
-"""Upper bounds on the cost of a recount and of a payout, at the gas price of the calm period."""
+RECOUNT_WEI = 1_000_000 * 2 * GWEI
+"""An upper bound on the cost of a recount, at the gas price of the calm period."""
+PAYOUT_WEI = 500_000 * 2 * GWEI
+"""The same bound for a payout."""
 AGGREGATORS_BPS = 1_500
 TOLERANCE_BPS = 200
 COUNTING_S = 130
@@ -194,11 +196,9 @@ class VaultOracle:
         most = fees * (BASIS_POINTS - protocol_bps) // BASIS_POINTS + len(pool.fees)
         has_honest_report = self.byzantine_aggregators.isdisjoint(self._state.aggregators)
         for operator in table.members:
-            paid, (weight, *_), total = (
-                pool.paid[operator],
-                table.weight_of([operator]),
-                table.total_weights[0],
-            )
+            paid = pool.paid[operator]
+            weight, *_ = table.weight_of([operator])
+            total = table.total_weights[0]
             label = f"Operator {operator} got {paid} wei from table {table.reference_timestamp}"
             if paid > most * weight // total:
                 yield f"{label}, which is more than its share."
