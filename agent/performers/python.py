@@ -8,7 +8,7 @@ does not confirm the cancellation is killed. Everything that a worker sends is u
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -546,20 +546,8 @@ class PythonPerformer:
         sources = hello.sources | own_sources if self.confinement is None else own_sources
         if hello.loaded is None:
             self.files_tried = self.files_tried | sources
-            # The operator neither names nor configures a release's workflows, so only its author can be at fault.
-            permitted = LOAD_REASONS if self.release is None else frozenset({Reason.INVALID_DEFINITION})
-            reason = permitted_reason(hello.reason, permitted, Reason.CODE_DOES_NOT_LOAD)
-            where = "" if hello.failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
-            detail = f"{where}{self._error_text(hello.failed)}."
-            raise ConfigError(reason, detail if self.release is None else self._with_relative_paths(detail))
-        task_handlers = [
-            index
-            for index, workflow in enumerate(hello.loaded)
-            if workflow.takes_tasks and self.release is None
-        ]
-        if len(task_handlers) > 1:
-            both = " and ".join(self.specs[index] for index in task_handlers)
-            raise unknown_name_error(f"Only one task handler is allowed, but {both} each have one.")
+            raise self._load_error(hello)
+        task_workflow_index = self._find_task_workflow(hello.loaded)
         loaded = dict(zip(self.specs, hello.loaded, strict=True))
         definitions = {spec: workflow.definition for spec, workflow in loaded.items() if workflow.definition}
         if self.release is not None and self.definitions and definitions != self.definitions:
@@ -570,25 +558,34 @@ class PythonPerformer:
         self.workflow_egress |= self._egress_of(hello.loaded)
         for egress in self.workflow_egress.values():
             egress.prepare()
-        self._task_workflow_index = task_handlers[0] if task_handlers else None
+        self._task_workflow_index = task_workflow_index
         self.definitions = definitions
-        self.read_depths = frozenset(
-            (chain_id, workflow.read_depth)
-            for workflow in hello.loaded
-            if workflow.read_depth is not None
-            for chain_id in workflow.chains
-        )
+        self.read_depths = _read_depths_of(hello.loaded)
         self.has_stream = any(workflow.has_stream for workflow in hello.loaded)
         self.plain_definitions = {spec: workflow.plain_definition for spec, workflow in loaded.items()}
         indices = {definition: self.specs.index(spec) for spec, definition in definitions.items()}
         self._workflow_indices = dict.fromkeys(self._workflow_indices) | indices
-        self._poll_intervals = {
-            (workflow.definition, phase): seconds
-            for workflow in loaded.values()
-            if workflow.definition
-            for phase, seconds in workflow.look_every
-        }
+        self._poll_intervals = _poll_intervals_of(loaded.values())
         self.files = self.files_tried = sources
+
+    def _load_error(self, hello: Hello) -> ConfigError:
+        """Return the error for a worker that could not load the workflows."""
+        # The operator neither names nor configures a release's workflows, so only its author can be at fault.
+        permitted = LOAD_REASONS if self.release is None else frozenset({Reason.INVALID_DEFINITION})
+        reason = permitted_reason(hello.reason, permitted, Reason.CODE_DOES_NOT_LOAD)
+        where = "" if hello.failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
+        detail = f"{where}{self._error_text(hello.failed)}."
+        return ConfigError(reason, detail if self.release is None else self._with_relative_paths(detail))
+
+    def _find_task_workflow(self, loaded: Sequence[LoadedWorkflow]) -> int | None:
+        """Return the index of the workflow that handles TaskMailbox tasks. Raises ConfigError if there are several."""
+        if self.release is not None:
+            return None
+        task_handlers = [index for index, workflow in enumerate(loaded) if workflow.takes_tasks]
+        if len(task_handlers) > 1:
+            both = " and ".join(self.specs[index] for index in task_handlers)
+            raise unknown_name_error(f"Only one task handler is allowed, but {both} each have one.")
+        return task_handlers[0] if task_handlers else None
 
     def _egress_of(self, loaded: Sequence[LoadedWorkflow]) -> dict[bytes | None, Egress]:
         """Build each workflow's `Egress`, keyed by definition hash. Raises ConfigError for invalid hosts or secret
@@ -649,4 +646,24 @@ def build_worker_request(work: PerformerCall) -> dict[str, Any]:
         "state_block": work.state_block,
         "event_position": work.event_position,
         "ahead": work.is_speculative,
+    }
+
+
+def _read_depths_of(loaded: Iterable[LoadedWorkflow]) -> frozenset[tuple[int, int]]:
+    """Return each chain ID with the depth at which one of the workflows reads that chain."""
+    return frozenset(
+        (chain_id, workflow.read_depth)
+        for workflow in loaded
+        if workflow.read_depth is not None
+        for chain_id in workflow.chains
+    )
+
+
+def _poll_intervals_of(loaded: Iterable[LoadedWorkflow]) -> dict[tuple[bytes, int], int]:
+    """Return the seconds between checks of each condition that sets them, by definition and phase."""
+    return {
+        (workflow.definition, phase): seconds
+        for workflow in loaded
+        if workflow.definition
+        for phase, seconds in workflow.look_every
     }

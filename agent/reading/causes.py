@@ -122,34 +122,53 @@ class CauseChecks:
             plan = await self._timing.check(workflow, execution, claimed_event, cause[1], origin.head[0])
         if isinstance(plan, Rejection):
             return plan
-        event = None if cause is None else cause[0]
-        if event is not None and (not started_by_creator or upstream_trust_of(event.topics) is not None):
-            upstream = await self.authorization.find_unauthorized_upstream(creator, event)
-            if upstream is not None and upstream.policy_objection:
-                waits = upstream.repetition is Repetition.UNDECIDED
-                return Rejection(Reason.PHASE_NOT_OPEN if waits else Reason.START_UNAUTHORIZED, str(upstream))
-            if upstream is not None:
-                return self._unauthorized_rejection(str(upstream))
-        # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.
-        has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
+        if cause is not None:
+            rejection = await self._check_upstream(creator, cause[0], started_by_creator)
+            if rejection is not None:
+                return rejection
         if claimed_event is None or cause is None:
             if started_by_creator or not origin.is_stream:
                 return _VerifiedCause(None)
             return await self._verify_starter(_Starter(creator, execution.initiator), origin)
-        if (origin.is_stream or has_stream) and not await self.authorization.is_sponsored_execution(
-            creator, execution
-        ):
-            return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
-        if not started_by_creator and (
-            rejection := await self._check_dismissal(workflow, execution, cause[0])
-        ):
+        rejection = await self._check_sponsorship(workflow, execution, origin)
+        if rejection is not None:
             return rejection
+        if not started_by_creator:
+            rejection = await self._check_dismissal(workflow, execution, cause[0])
+            if rejection is not None:
+                return rejection
         payload = None if cause[0] == claimed_event else encode_full_event_payload(cause[0])
         accounts = self.authorization.accounts
         retired = (
             None if accounts is None else await check_retirement(self.chain, accounts, workflow, execution)
         )
         return _VerifiedCause(origin.head, VerifiedEvent(payload, cause[1], plan, retired))
+
+    async def _check_upstream(
+        self, creator: Address, event: StartingEvent, started_by_creator: bool
+    ) -> Rejection | None:
+        """Reject an event that is the result of an execution which the creator did not authorize or does not trust."""
+        if started_by_creator and upstream_trust_of(event.topics) is None:
+            return None
+        upstream = await self.authorization.find_unauthorized_upstream(creator, event)
+        if upstream is None:
+            return None
+        if upstream.policy_objection:
+            waits = upstream.repetition is Repetition.UNDECIDED
+            return Rejection(Reason.PHASE_NOT_OPEN if waits else Reason.START_UNAUTHORIZED, str(upstream))
+        return self._unauthorized_rejection(str(upstream))
+
+    async def _check_sponsorship(
+        self, workflow: RegisteredWorkflow, execution: ExecutionView, origin: ExecutionOrigin
+    ) -> Rejection | None:
+        """Reject an event-triggered execution that has a stream, unless the creator sponsors the execution."""
+        # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.
+        has_stream = any(phase.is_stream for phase in workflow.definition.phases)
+        if not (origin.is_stream or has_stream):
+            return None
+        if await self.authorization.is_sponsored_execution(workflow.creator, execution):
+            return None
+        return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
 
     async def _check_dismissal(
         self, workflow: RegisteredWorkflow, execution: ExecutionView, event: StartingEvent

@@ -15,8 +15,8 @@ single subject, on which agents and aggregators read the bucket.
 """
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from hourglass.bus.buckets import HEADROOM_BYTES, MAX_MESSAGE_BYTES, Bucket, get_message
@@ -154,50 +154,22 @@ def render_cluster_users(
 
     `replicas` is the number of copies of each bucket.
     """
-    authors: dict[Bucket, dict[str, User]] = {}
-    for name, user in sorted(users.items()):
-        if user.bucket is not None:
-            authors.setdefault(user.bucket, {})[name] = user
-    users = {name: user for name, user in users.items() if user.bucket is None}
-    downloads = tuple(get_message(bucket.stream) for bucket in authors)
-    bucket_imports = [_render_import(get_message(bucket.stream), bucket.name) for bucket in authors]
+    accounts = _assign_accounts(users)
+    downloads = tuple(get_message(bucket.stream) for bucket in accounts.authors)
+    bucket_imports = [_render_import(get_message(bucket.stream), bucket.name) for bucket in accounts.authors]
     hosts = {
         name: _also_publishing(user, map(forwarded_subject, downloads))
-        for name, user in users.items()
-        if not user.is_guest
+        for name, user in accounts.hosts.items()
     }
     aggregators = {
-        name: _with_forwarded_subjects(user, downloads)
-        for name, user in users.items()
-        if user.is_guest and user.sends_large_messages
+        name: _with_forwarded_subjects(user, downloads) for name, user in accounts.aggregators.items()
     }
-    guests = {
-        name: _with_forwarded_subjects(user, downloads)
-        for name, user in users.items()
-        if name not in hosts and name not in aggregators
-    }
-    subjects_by_account = {GUESTS: _unique_subjects(users[name].permissions.publish for name in guests)}
-    subjects_by_account |= {
-        name: _unique_subjects(user.permissions.publish for user in site.users.values())
-        for name, site in sites.items()
-    }
-    readers = (*subjects_by_account, "HOURGLASS", *([AGGREGATORS] if aggregators else []))
-    subjects_by_account[AGGREGATORS] = _unique_subjects(
-        users[name].permissions.publish for name in aggregators
-    )
-    subjects_by_account |= {
-        bucket.name: _unique_subjects(user.permissions.publish for user in owners.values())
-        for bucket, owners in authors.items()
-    }
-    accounts_by_subject = {
-        subject: [
-            name for name, account_subjects in subjects_by_account.items() if subject in account_subjects
-        ]
-        for subject in _unique_subjects(subjects_by_account.values())
-    }
+    guests = {name: _with_forwarded_subjects(user, downloads) for name, user in accounts.guests.items()}
+    subjects_by_account = _subjects_by_account(accounts, sites)
+    readers = (GUESTS, *sites, "HOURGLASS", *([AGGREGATORS] if aggregators else []))
     return CLUSTER_USERS.format(
         hosts=_render_users(hosts, "      "),
-        exports="\n".join(_render_export(*entry) for entry in accounts_by_subject.items()),
+        exports=_render_exports(subjects_by_account),
         download_mappings=_render_mappings(downloads),
         bucket_imports="\n".join(bucket_imports),
         guests=_render_users(guests, "      "),
@@ -215,9 +187,63 @@ def render_cluster_users(
         ),
         authors="".join(
             _author_account(bucket, owners, subjects_by_account[bucket.name], readers, replicas)
-            for bucket, owners in authors.items()
+            for bucket, owners in accounts.authors.items()
         ),
     )
+
+
+@dataclass(frozen=True, slots=True)
+class _Accounts:
+    """The users of each kind of account, by name."""
+
+    hosts: dict[str, User] = field(default_factory=dict)
+    """The users of the main account, who administer the streams."""
+    aggregators: dict[str, User] = field(default_factory=dict)
+    guests: dict[str, User] = field(default_factory=dict)
+    authors: dict[Bucket, dict[str, User]] = field(default_factory=dict)
+    """Each bucket has an account of its own."""
+
+
+def _assign_accounts(users: Mapping[str, User]) -> _Accounts:
+    accounts = _Accounts()
+    for name, user in sorted(users.items()):
+        if user.bucket is not None:
+            accounts.authors.setdefault(user.bucket, {})[name] = user
+    for name, user in users.items():
+        if user.bucket is not None:
+            continue
+        if not user.is_guest:
+            accounts.hosts[name] = user
+        elif user.sends_large_messages:
+            accounts.aggregators[name] = user
+        else:
+            accounts.guests[name] = user
+    return accounts
+
+
+def _subjects_by_account(
+    accounts: _Accounts, sites: Mapping[str, LeafNodeSite]
+) -> dict[str, tuple[str, ...]]:
+    """Return the subjects on which the users of each account outside the main account may publish."""
+    users_by_account = {
+        GUESTS: accounts.guests,
+        **{name: site.users for name, site in sites.items()},
+        AGGREGATORS: accounts.aggregators,
+        **{bucket.name: owners for bucket, owners in accounts.authors.items()},
+    }
+    return {
+        account: _unique_subjects(user.permissions.publish for user in users.values())
+        for account, users in users_by_account.items()
+    }
+
+
+def _render_exports(subjects_by_account: Mapping[str, Sequence[str]]) -> str:
+    """Render the main account's exports. Each subject is exported only to the accounts that may publish on it."""
+    exports = []
+    for subject in _unique_subjects(subjects_by_account.values()):
+        importers = [account for account, subjects in subjects_by_account.items() if subject in subjects]
+        exports.append(_render_export(subject, importers))
+    return "\n".join(exports)
 
 
 def _aggregator_account(users: Mapping[str, User], imported: tuple[str, ...], buckets: list[str]) -> str:

@@ -18,8 +18,9 @@ from random import Random
 
 from agent.journal.sqlite import Journal
 from agent.reading.other_chains import OtherChain
-from agent.signer.signer import Signer
+from agent.signer.signer import OperatorKeys, Signer
 from hourglass.chain.contracts.registration import register
+from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.localnet.default_stakes import scale_stakes
@@ -136,37 +137,15 @@ async def memory_network(
         ChainId(31_337), Address(b"\xaa" * 20), Address(b"\xbb" * 20), ADMIN.address
     )
     ledger = Ledger(settings, tuple(submitter.address for submitter in submitters))
-    used_sets = {OperatorSetId(settings.avs, DEFAULT_OPERATOR_SET)}
-    if not workflow.has_only_tasks:
-        phases = workflow.compile().phases
-        used_sets = {
-            OperatorSetId(phase.options.avs or settings.avs, phase.operator_set_id) for phase in phases
-        }
-        if weights is WEIGHTS:
-            weights = scale_stakes(WEIGHTS, max(phase.required_stake for phase in phases))
-    sets = {
-        operator_set: (stakes or {}).get(operator_set.number, weights) for operator_set in sorted(used_sets)
-    }
+    sets = _stakes_by_set(workflow, settings.avs, weights, stakes or {})
     _validate_overrides(
         len(weights),
         {operator_set.number: members for operator_set, members in sets.items()},
         stakes or {},
         others or {},
     )
-    keys = [
-        operator_keys(
-            account,
-            [operator_set for operator_set, members in sorted(sets.items()) if members[index]],
-            ecdsa_sets,
-        )
-        for index, account in enumerate(operator_accounts)
-    ]
-    for operator_set, members in sorted(sets.items()):
-        ledger.publish_table(operator_set, operator_table_rows(operator_set, members, keys))
-    ledger.contracts = mock_contracts = build_mock_contracts(chain or {})
-    for contract in mock_contracts.values():
-        for log in contract.at(ledger.head.number).logs:
-            ledger.emit_log(contract.address, log.topics, log.data)
+    keys = _publish_tables(ledger, operator_accounts, sets, ecdsa_sets)
+    _deploy_mock_contracts(ledger, chain or {})
     endpoint = MemoryChain(ledger)
     workflow_id = NO_WORKFLOW
     consumer_errors = list[Exception]()
@@ -204,6 +183,44 @@ async def memory_network(
         ]
         network.aggregators = [start() for start in network._aggregator_starts]
         yield network
+
+
+def _stakes_by_set(
+    workflow: Workflow, avs: Address, weights: Sequence[int], stakes: Mapping[int, Sequence[int]]
+) -> dict[OperatorSetId, Sequence[int]]:
+    """Return each operator's stake in every operator set that the workflow uses, in the order of the sets."""
+    used_sets = {OperatorSetId(avs, DEFAULT_OPERATOR_SET)}
+    if not workflow.has_only_tasks:
+        phases = workflow.compile().phases
+        used_sets = {OperatorSetId(phase.options.avs or avs, phase.operator_set_id) for phase in phases}
+        if weights is WEIGHTS:
+            weights = scale_stakes(WEIGHTS, max(phase.required_stake for phase in phases))
+    return {operator_set: stakes.get(operator_set.number, weights) for operator_set in sorted(used_sets)}
+
+
+def _publish_tables(
+    ledger: Ledger,
+    accounts: Sequence[Account],
+    sets: Mapping[OperatorSetId, Sequence[int]],
+    ecdsa_sets: Collection[int],
+) -> list[OperatorKeys]:
+    """Give each operator keys for the sets in which it has stake, publish the sets' tables, and return the keys."""
+    keys = []
+    for index, account in enumerate(accounts):
+        own_sets = [operator_set for operator_set, members in sets.items() if members[index]]
+        keys.append(operator_keys(account, own_sets, ecdsa_sets))
+    for operator_set, members in sets.items():
+        ledger.publish_table(operator_set, operator_table_rows(operator_set, members, keys))
+    return keys
+
+
+def _deploy_mock_contracts(ledger: Ledger, specs: MockContracts) -> None:
+    """Put the mock contracts on the ledger, and emit their events."""
+    mock_contracts = build_mock_contracts(specs)
+    ledger.contracts = mock_contracts
+    for contract in mock_contracts.values():
+        for log in contract.at(ledger.head.number).logs:
+            ledger.emit_log(contract.address, log.topics, log.data)
 
 
 async def _register_workflow(workflow: Workflow, chain: MemoryChain) -> WorkflowId:

@@ -155,32 +155,36 @@ class CallExecutor(CallState):
                 self._set_max_table_age(age_s)
             case SetBn254End(last_second):
                 self._set_bn254_end(last_second)
-            case CallContract(to=to, data=data) if to == DELIVERIES:
-                perform_delivery_call(self, data)
-            case CallContract(to=to) if to == SCHEDULES or to in self.state.schedules:
-                ScheduleCall(self, self._perform_as_sender, to).execute(call)
-            case CallContract(to=to) if to == COVER or to in self.state.cover.buyers:
-                CoverCall(self, self._perform_as_sender).execute(call)
-            case CallContract(to=to) if to == RENEWALS or to in self.state.renewal_accounts:
-                RenewalCall(self, self._perform_as_sender, to).execute(call)
-            case CallContract(to=to, data=data) if to == OWN_VERIFIER:
-                perform_verifier_call(self, data)
-            case CallContract(to=to, data=data) if to == METER:
-                MeterCall(self).execute(data)
-            case CallContract(to=to) if to == AT_COST_VAULT:
-                perform_vault_call(self, call, self._perform_as_sender)
-            case CallContract(to=to) if to in (VAULT, self.home.state_machine):
-                perform_fee_call(self, call)
-            case CallContract(to=to, data=data) if to in self.state.models:
-                models = self.state.models
-                changed = models[to].transact(self.state, data, self.sender, self.now, self.gas_price_wei)
-                self.state = replace(self.state, models={**models, **changed})
-            case CallContract(to=to, data=data) if to in self.state.forwarders:
-                perform_update(self, to, data)
-            case CallContract(to=to, data=data) if to == GAS_DEPOSITS and self.state.forwarders:
-                perform_paid_update(self, data)
             case CallContract():
-                pass  # The fake has no code at other addresses, so the call is a no-op.
+                self._call_contract(call)
+
+    def _call_contract(self, call: CallContract) -> None:
+        """Pass a call to the fake contract at its address. A call to an address without code does nothing."""
+        to = call.to
+        if to == DELIVERIES:
+            perform_delivery_call(self, call.data)
+        elif to == SCHEDULES or to in self.state.schedules:
+            ScheduleCall(self, self._perform_as_sender, to).execute(call)
+        elif to == COVER or to in self.state.cover.buyers:
+            CoverCall(self, self._perform_as_sender).execute(call)
+        elif to == RENEWALS or to in self.state.renewal_accounts:
+            RenewalCall(self, self._perform_as_sender, to).execute(call)
+        elif to == OWN_VERIFIER:
+            perform_verifier_call(self, call.data)
+        elif to == METER:
+            MeterCall(self).execute(call.data)
+        elif to == AT_COST_VAULT:
+            perform_vault_call(self, call, self._perform_as_sender)
+        elif to in (VAULT, self.home.state_machine):
+            perform_fee_call(self, call)
+        elif to in self.state.models:
+            models = self.state.models
+            changed = models[to].transact(self.state, call.data, self.sender, self.now, self.gas_price_wei)
+            self.state = replace(self.state, models={**models, **changed})
+        elif to in self.state.forwarders:
+            perform_update(self, to, call.data)
+        elif to == GAS_DEPOSITS and self.state.forwarders:
+            perform_paid_update(self, call.data)
 
     def _perform_as_sender(self, sender: Address, call: Call) -> None:
         """Execute an internal call to the state machine with the given sender."""
