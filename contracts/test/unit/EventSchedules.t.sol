@@ -315,26 +315,30 @@ contract EventSchedulesTest is Scheduling {
     function test_aListedAggregatorIsPaidAtOnceAndNearlyAllOfItsGas() external {
         _startAs(aggregator, transferOf(5, 0));
         uint256 before = aggregator.balance;
-        EventSchedule.Log memory log = transferOf(5, 1);
+        // An aggregator encodes its call off-chain, so that gas stays out of the measurement.
+        bytes memory call = abi.encodeCall(schedule.start, (transferOf(5, 1)));
+        address target = address(schedule);
         vm.prank(aggregator, aggregator);
         uint256 gasBefore = gasleft();
-        bytes32 executionId = schedule.start(log);
+        (bool success, bytes memory response) = target.call(call);
+        uint256 used = gasBefore - gasleft();
+        vm.assertTrue(success, "started");
+        bytes32 executionId = abi.decode(response, (bytes32));
         // With what a transaction costs beside the call, and its calldata.
-        uint256 used = gasBefore - gasleft() + schedule.TRANSACTION_GAS() + 2_840;
+        used += schedule.TRANSACTION_GAS() + 2_840;
         uint256 paid = (aggregator.balance - before) / PRICE;
-        // What the schedule cannot measure is a fixed amount, whatever the state machine takes.
-        vm.assertTrue(paid <= used && used - paid < 6_000, string.concat("unpaid gas: ", vm.toString(used - paid)));
+        vm.assertTrue(paid <= used && paid > used * 98 / 100, "gas paid back");
         vm.expectRevert(abi.encodeWithSelector(EventSchedule.NothingOwed.selector, executionId));
         schedule.pay(executionId, 0);
     }
 
     function test_whatTheDepositDoesNotPayForIsNotStarted() external {
         schedule.withdraw(type(uint256).max);
-        money.deal(address(schedule), 0.003 ether);
+        // The first start takes about 385,000 gas, and a later one 193,000.
+        money.deal(address(schedule), 500_000 * PRICE);
         uint256 before = aggregator.balance;
         _startAs(aggregator, transferOf(5, 0));
         vm.assertTrue(aggregator.balance > before, "paid");
-        money.deal(address(schedule), 100_000 * PRICE);
         vm.prank(aggregator, aggregator);
         vm.expectPartialRevert(ScheduleAccount.DepositTooSmall.selector);
         schedule.start(transferOf(5, 1));
