@@ -15,20 +15,18 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IWorkflowExecutions
-    function getExecution(bytes32 executionId) external view returns (ExecutionView memory) {
+    function getExecution(bytes32 executionId) external view returns (ExecutionView memory view_) {
         Execution storage execution = _execution(executionId);
-        return ExecutionView({
-            asOf: uint64(block.timestamp),
-            executionId: executionId,
-            workflowId: _workflowIdOf(execution),
-            initiator: execution.initiator,
-            status: execution.status,
-            startedAt: execution.startedAt,
-            deadline: _deadlineOf(_workflowOf(execution), execution),
-            phaseCount: execution.phaseCount,
-            resolvedMask: _resolvedOf(execution),
-            payload: Payloads.read(_state(), execution)
-        });
+        view_.asOf = uint64(block.timestamp);
+        view_.executionId = executionId;
+        view_.workflowId = _workflowIdOf(execution);
+        view_.initiator = execution.initiator;
+        view_.status = execution.status;
+        view_.startedAt = execution.startedAt;
+        view_.deadline = _deadlineOf(_workflowOf(execution), execution);
+        view_.phaseCount = execution.phaseCount;
+        view_.resolvedMask = _resolvedOf(execution);
+        view_.payload = Payloads.read(_state(), execution);
     }
 
     /// @inheritdoc IWorkflowExecutions
@@ -47,14 +45,16 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
         view_.status = _statusOf(executionId, phaseIndex);
         view_.attempt = _attemptOf(execution, phaseIndex);
         OperatorSet memory operatorSet = _operatorSet(workflow, config, phaseIndex);
-        (view_.avs, view_.operatorSetId) = (operatorSet.avs, operatorSet.id);
+        view_.avs = operatorSet.avs;
+        view_.operatorSetId = operatorSet.id;
         view_.consensusThreshold = config.consensusThreshold;
         view_.referenceTimestamp = phase.referenceTimestamp;
         view_.startedAt = phase.startedAt;
         view_.startedBlock = phase.startedBlock;
         if (phase.startedAt != 0) {
             view_.deadline = _deadlineFrom(phase.startedAt, workflow, execution, config);
-            view_.inputsHash = _inputsHash(workflow, execution, config, phase);
+            CallCache memory cache;
+            view_.inputsHash = _inputsHash(cache, workflow, execution, config, phase);
         }
         view_.result = phase.read();
         view_.resultHash = _resultHashOf(phase);
@@ -83,10 +83,11 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
         if (phase.startedAt == 0) revert PhaseNotActive(_recordedStatus(execution, phaseIndex));
         Workflow storage workflow = _workflowOf(execution);
         PhaseConfig storage config = _config(workflow, phaseIndex);
+        CallCache memory cache;
         return PhaseDigests.messageHash(
             _operatorSet(workflow, config, phaseIndex),
             PhaseDigests.slot(executionId, phaseIndex, phase.attempt, round),
-            _inputsHash(workflow, execution, config, phase),
+            _inputsHash(cache, workflow, execution, config, phase),
             keccak256(result)
         );
     }

@@ -40,7 +40,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// @dev Starts each phase in `unblocked` whose dependencies are all resolved, in index order. Completes the execution
     /// if no phase remains.
     function _advance(
-        StakeTables.StakeCache memory stakeCache,
+        CallCache memory cache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
@@ -50,7 +50,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
             uint32 index = unblocked.lowest();
             unblocked = unblocked.withoutLowest();
             if (_config(workflow, index).dependencyMask & ~_resolvedOf(execution) != 0) continue;
-            unblocked |= _open(stakeCache, executionId, execution, workflow, index);
+            unblocked |= _open(cache, executionId, execution, workflow, index);
         }
         // A failed execution always has an unresolved non-fallback phase, so it cannot be marked completed here.
         if (_resolvedOf(execution) | workflow.fallbackMask != PhaseSets.first(execution.phaseCount)) return;
@@ -61,20 +61,20 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// @dev Starts the phase's next attempt, or applies its failure policy if it cannot start. Returns the dependents
     /// that were unblocked.
     function _open(
-        StakeTables.StakeCache memory stakeCache,
+        CallCache memory cache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
         uint32 index
     ) internal returns (uint64 unblocked) {
-        if (_startOrEnd(stakeCache, executionId, execution, workflow, index)) return 0;
-        return _applyFailurePolicy(stakeCache, executionId, execution, workflow, index);
+        if (_startOrEnd(cache, executionId, execution, workflow, index)) return 0;
+        return _applyFailurePolicy(cache, executionId, execution, workflow, index);
     }
 
     /// @dev Handles a phase that was skipped or has failed permanently, according to its failure policy. Returns the
     /// dependents that were unblocked.
     function _applyFailurePolicy(
-        StakeTables.StakeCache memory stakeCache,
+        CallCache memory cache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
@@ -97,7 +97,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
             }
             uint32 fallbackIndex = config.fallbackPhase;
             emit PhaseFellBack(executionId, index, fallbackIndex);
-            if (_startOrEnd(stakeCache, executionId, execution, workflow, fallbackIndex)) return 0;
+            if (_startOrEnd(cache, executionId, execution, workflow, fallbackIndex)) return 0;
             index = fallbackIndex;
         }
     }
@@ -117,7 +117,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// @dev Starts the phase's next attempt. If the attempt cannot start, skips the phase or marks it as failed, and
     /// returns false. The caller must then resolve a skipped phase, which is all that records the skip.
     function _startOrEnd(
-        StakeTables.StakeCache memory stakeCache,
+        CallCache memory cache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
@@ -129,7 +129,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         bool isUnmet = phase.status == PhaseStatus.PENDING && _decisionOf(workflow, execution, config) == Decision.UNMET;
         bytes memory errorData = isUnmet
             ? abi.encodeWithSelector(TriggerNotMet.selector)
-            : _start(stakeCache, executionId, execution, workflow, index);
+            : _start(cache, executionId, execution, workflow, index);
         if (errorData.length == 0) return true;
         uint32 attempt = phase.attempt + 1;
         if (isUnmet && config.flags & FLAG_SKIP_IF_UNMET != 0) {
@@ -145,7 +145,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// @dev Starts the phase's next attempt. If the attempt cannot start, changes no state and returns the encoded
     /// error.
     function _start(
-        StakeTables.StakeCache memory stakeCache,
+        CallCache memory cache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
@@ -155,7 +155,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         OperatorSet memory operatorSet = _operatorSet(workflow, config, index);
         uint64 deadline = _deadlineFrom(uint64(block.timestamp), workflow, execution, config);
         uint32 referenceTimestamp;
-        (referenceTimestamp, errorData) = _usableTable(stakeCache, config, operatorSet, deadline);
+        (referenceTimestamp, errorData) = _usableTable(cache.stakes, config, operatorSet, deadline);
         if (errorData.length != 0) return errorData;
 
         Phase storage phase = execution.phases[index];
@@ -165,11 +165,11 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         if (attempt == FIRST_ATTEMPT) {
             bool waits = config.flags & FLAG_TRIGGERED_BY_SOURCE != 0;
             status = waits ? PhaseStatus.CONDITIONAL_WAITING : PhaseStatus.ACTIVE;
-            inputsHash = _untriggeredInputsHash(workflow, execution, config);
+            inputsHash = _untriggeredInputsHash(cache, workflow, execution, config);
         } else {
             // A retry keeps the previous attempt's status, so a triggered phase stays triggered.
             status = phase.status;
-            inputsHash = _inputsHash(workflow, execution, config, phase);
+            inputsHash = _inputsHash(cache, workflow, execution, config, phase);
         }
         phase.status = status;
         phase.attempt = attempt;

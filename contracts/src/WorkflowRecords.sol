@@ -25,6 +25,12 @@ abstract contract WorkflowRecords is
     using PhaseResults for Phase;
     using PhaseSets for uint64;
 
+    /// @dev Values that a call would otherwise read again for each phase that it starts. A cache serves one execution.
+    struct CallCache {
+        bytes32 payloadHash; // zero until it is needed
+        StakeTables.StakeCache stakes;
+    }
+
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
     uint256 internal constant WORD = PhaseResults.WORD;
@@ -184,26 +190,29 @@ abstract contract WorkflowRecords is
     /// @dev Returns the hash of the phase's inputs. The hash is stored only if it includes trigger data; otherwise
     /// recomputing is cheaper than storing. Older releases also stored it for other phases.
     function _inputsHash(
+        CallCache memory cache,
         Workflow storage workflow,
         Execution storage execution,
         PhaseConfig storage config,
         Phase storage phase
     ) internal view returns (bytes32 inputsHash) {
         if (config.flags & FLAG_TRIGGERED_BY_SOURCE != 0) inputsHash = phase.inputsHash;
-        if (inputsHash == 0) inputsHash = _untriggeredInputsHash(workflow, execution, config);
+        if (inputsHash == 0) inputsHash = _untriggeredInputsHash(cache, workflow, execution, config);
     }
 
-    function _untriggeredInputsHash(Workflow storage workflow, Execution storage execution, PhaseConfig storage config)
-        internal
-        view
-        returns (bytes32)
-    {
+    function _untriggeredInputsHash(
+        CallCache memory cache,
+        Workflow storage workflow,
+        Execution storage execution,
+        PhaseConfig storage config
+    ) internal view returns (bytes32) {
         uint32[] memory dependencies = _dependencies(config);
         bytes32[] memory resultHashes = new bytes32[](dependencies.length);
         for (uint256 i = 0; i < dependencies.length; ++i) {
             resultHashes[i] = _resultHashOf(_resultSource(workflow, execution, dependencies[i]));
         }
-        return PhaseDigests.inputsHash(Payloads.hashOf(_state(), execution), dependencies, resultHashes);
+        if (cache.payloadHash == 0) cache.payloadHash = Payloads.hashOf(_state(), execution);
+        return PhaseDigests.inputsHash(cache.payloadHash, dependencies, resultHashes);
     }
 
     /// @dev Returns the phase's dependencies in definition order. Ascending lists are derived from the bitmask instead

@@ -32,7 +32,6 @@ import {StakeTables} from "./libraries/StakeTables.sol";
 /// anyone fail a phase. The one exception is the lookup of a table's total stake; see StakeTables.
 contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, UUPSUpgradeable {
     using BN254 for BN254.G1Point;
-    using BN254 for BN254.G2Point;
     using PhaseResults for Phase;
     using PhaseSets for uint64;
 
@@ -152,11 +151,14 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
         State storage state = _state();
         address vault = state.feeVault;
         if (vault == address(0) && msg.value != 0) revert UnexpectedValue(msg.value);
-        Workflow storage workflow = _workflow(workflowId);
-        if (payload.length > MAX_PAYLOAD_BYTES) revert PayloadTooLarge(MAX_PAYLOAD_BYTES, payload.length);
+        Workflow storage workflow = state.workflows[workflowId];
         uint32 phaseCount = uint32(workflow.phases.length);
-        StakeTables.StakeCache memory stakeCache;
-        _requireStake(stakeCache, workflow, phaseCount);
+        // Every registered workflow has a phase. `_workflow` would read another slot.
+        if (phaseCount == 0) revert UnknownWorkflow(workflowId);
+        if (payload.length > MAX_PAYLOAD_BYTES) revert PayloadTooLarge(MAX_PAYLOAD_BYTES, payload.length);
+        CallCache memory cache;
+        cache.payloadHash = keccak256(payload);
+        _requireStake(cache.stakes, workflow, phaseCount);
 
         executionId = PhaseDigests.executionId(workflowId, ++state.executionCount, msg.sender, payload);
         Execution storage execution = state.executions[executionId];
@@ -165,11 +167,11 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
         execution.startedAt = uint32(block.timestamp);
         execution.status = ExecutionStatus.RUNNING;
         execution.phaseCount = uint8(phaseCount);
-        if (Payloads.store(state, execution, payload)) _noteCompactRecord();
+        if (Payloads.store(state, execution, payload, cache.payloadHash)) _noteCompactRecord();
         emit WorkflowExecutionStarted(executionId, workflowId, msg.sender, payload);
 
         for (uint64 roots = workflow.rootMask; roots != 0; roots = roots.withoutLowest()) {
-            StakeTables.revertIfError(_start(stakeCache, executionId, execution, workflow, roots.lowest()));
+            StakeTables.revertIfError(_start(cache, executionId, execution, workflow, roots.lowest()));
         }
         if (vault != address(0)) _pay(executionId, execution, workflowId, vault, payload);
     }
@@ -214,7 +216,9 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
         bool holds = TRIGGER_CONDITIONS.holds(config.triggerCondition, facts, data);
         if (!holds) revert TriggerNotMet();
 
-        bytes32 inputsHash = PhaseDigests.triggeredInputsHash(_inputsHash(workflow, execution, config, phase), data);
+        CallCache memory cache;
+        bytes32 inputsHash =
+            PhaseDigests.triggeredInputsHash(_inputsHash(cache, workflow, execution, config, phase), data);
         phase.status = PhaseStatus.ACTIVE;
         phase.inputsHash = inputsHash;
         emit ConditionalTriggerActivated(executionId, phaseIndex, attempt, msg.sender, data, inputsHash);
@@ -243,10 +247,11 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
         OperatorSet memory operatorSet = _operatorSet(workflow, config, phaseIndex);
         uint32 attempt = phase.attempt;
         bytes32 resultHash = keccak256(result);
+        CallCache memory cache;
         bytes32 messageHash = PhaseDigests.messageHash(
             operatorSet,
             PhaseDigests.slot(executionId, phaseIndex, attempt, round),
-            _inputsHash(workflow, execution, config, phase),
+            _inputsHash(cache, workflow, execution, config, phase),
             resultHash
         );
         _requireCertificateMatches(cert, phase.referenceTimestamp, messageHash);
@@ -263,10 +268,10 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
         address[] memory signers;
         if (ecdsa) (weights, signers) = _verifyEcdsa(operatorSet, certificate);
         else weights = IBN254CertificateVerifier(_state().verifier).verifyCertificate(operatorSet, cert);
-        (uint256 signed, uint256 total) = _requireQuorum(config, operatorSet, cert.referenceTimestamp, weights);
+        (uint256 signed, uint256 total) =
+            _requireQuorum(cache.stakes, config, operatorSet, cert.referenceTimestamp, weights);
         emit PhaseCompleted(executionId, phaseIndex, attempt, round, result, signed, total, msg.sender);
-        StakeTables.StakeCache memory stakeCache;
-        _advance(stakeCache, executionId, execution, workflow, unblocked);
+        _advance(cache, executionId, execution, workflow, unblocked);
         address vault = _vaultOf(execution);
         if (vault == address(0)) return;
         IFeeVaultTypes.Settlement memory settlement;
@@ -291,7 +296,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
 
         uint64 overall = _deadlineOf(workflow, execution);
         uint64 unblocked;
-        StakeTables.StakeCache memory stakeCache;
+        CallCache memory cache;
         if (overall != 0 && block.timestamp > overall) {
             _timeOut(executionId, phaseIndex, phase, deadline);
             _fail(executionId, execution, phaseIndex);
@@ -301,12 +306,12 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
             unblocked = _resolve(execution, workflow, phaseIndex);
         } else if (phase.attempt < config.maxAttempts) {
             emit PhaseTimedOut(executionId, phaseIndex, phase.attempt, deadline);
-            unblocked = _open(stakeCache, executionId, execution, workflow, phaseIndex);
+            unblocked = _open(cache, executionId, execution, workflow, phaseIndex);
         } else {
             _timeOut(executionId, phaseIndex, phase, deadline);
-            unblocked = _applyFailurePolicy(stakeCache, executionId, execution, workflow, phaseIndex);
+            unblocked = _applyFailurePolicy(cache, executionId, execution, workflow, phaseIndex);
         }
-        _advance(stakeCache, executionId, execution, workflow, unblocked);
+        _advance(cache, executionId, execution, workflow, unblocked);
         _refundIfEnded(executionId, execution);
     }
 
@@ -381,7 +386,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
             if (same && required <= lastRequired) continue;
             (, bytes memory errorData) = _latestTable(stakeCache, config, operatorSet);
             StakeTables.revertIfError(errorData);
-            (last, lastRequired) = (operatorSet, required);
+            last = operatorSet;
+            lastRequired = required;
         }
     }
 
@@ -446,8 +452,10 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
     /// would consume all gas on an invalid point.
     function _requireSigned(IBN254CertificateVerifierTypes.BN254Certificate calldata cert) private pure {
         BN254.G1Point memory signature = cert.signature;
-        BN254.G2Point memory apk = cert.apk;
-        if (signature.isIdentity() || apk.isIdentity()) revert EmptyCertificate();
+        BN254.G2Point calldata apk = cert.apk;
+        // `BN254.isIdentity` would copy the key to memory, which adds 200 bytes of code.
+        bool hasNoKey = apk.X[0] | apk.X[1] | apk.Y[0] | apk.Y[1] == 0;
+        if (signature.isIdentity() || hasNoKey) revert EmptyCertificate();
         signature.requireOnCurve();
     }
 
@@ -472,6 +480,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
     /// @return signed The signed stake, in the first stake weight type.
     /// @return total The table's total stake, in the first stake weight type.
     function _requireQuorum(
+        StakeTables.StakeCache memory stakeCache,
         PhaseConfig storage config,
         OperatorSet memory operatorSet,
         uint32 referenceTimestamp,
@@ -479,7 +488,9 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
     ) private view returns (uint256 signed, uint256 total) {
         uint256[] memory totals = _verifierOf(config).getTotalStakeWeights(operatorSet, referenceTimestamp);
         Quorum.requireStake(weights, totals, config.consensusThreshold, _requiredStake(config));
-        return (weights[0], totals[0]);
+        signed = weights[0];
+        total = totals[0];
+        StakeTables.remember(stakeCache, operatorSet, referenceTimestamp, total);
     }
 
     // ── Internals: fees ──────────────────────────────────────────────────────────────────────────────
@@ -499,7 +510,9 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, RoleChecks, U
         if (perPhase == 0) return;
         uint8 number = _state().feeVaultNumber;
         execution.vaultNumber = number;
-        if (number == 0) (execution.paid, execution.feeVault) = (true, vault);
+        if (number != 0) return;
+        execution.paid = true;
+        execution.feeVault = vault;
     }
 
     /// @dev Returns the vault that holds the execution's fee, or zero if the execution paid no fee.

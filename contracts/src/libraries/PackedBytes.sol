@@ -57,7 +57,7 @@ library PackedBytes {
     }
 
     /// @notice Returns the stored value, or empty bytes if there is none.
-    /// @dev Every phase reads the payload twice, and these loops take half the gas in assembly.
+    /// @dev Every result reads the payload, and these loops take half the gas in assembly.
     function load(Value storage packed) internal view returns (bytes memory value) {
         uint256 header = _headerOf(packed);
         uint256 slotCount = header >> LENGTH_BITS;

@@ -22,13 +22,17 @@ library Payloads {
     uint256 private constant MAX_REREAD_BYTES = 1_536;
 
     /// @notice Stores the payload of an execution whose workflow number, initiator and phase count are set.
+    /// @param hash The keccak256 hash of the payload.
     /// @return isPacked True if the payload went in `packedPayload`.
-    function store(Storage.State storage state, Storage.Execution storage execution, bytes calldata payload)
-        internal
-        returns (bool isPacked)
-    {
+    function store(
+        Storage.State storage state,
+        Storage.Execution storage execution,
+        bytes calldata payload,
+        bytes32 hash
+    ) internal returns (bool isPacked) {
+        if (payload.length == 0) return false;
         isPacked = PackedBytes.suits(payload.length);
-        if (_hasStoredHash(execution, payload.length, isPacked)) execution.payloadHash = keccak256(payload);
+        if (_hasStoredHash(execution, payload.length, isPacked)) execution.payloadHash = hash;
         if (!isPacked) {
             execution.payload = payload;
             return false;
@@ -83,6 +87,7 @@ library Payloads {
         bool isPacked = recordLength != 0;
         unchecked {
             uint256 length = isPacked ? recordLength - WORD : execution.payload.length;
+            if (length == 0) return keccak256("");
             if (_hasStoredHash(execution, length, isPacked)) hash = execution.payloadHash;
         }
         if (hash == 0) hash = keccak256(read(state, execution));

@@ -14,7 +14,7 @@ library StakeTables {
     uint256 private constant STAKE_LOOKUP_GAS_BUDGET = 4_000_000;
 
     /// @notice Caches the most recent total stake lookup within a call, and tracks the gas spent on such lookups.
-    /// @param operatorSet The operator set's AVS and ID, packed into one word.
+    /// @param operatorSet The operator set's AVS and ID, and the table's reference timestamp, packed into one word.
     /// @param total The table's total stake, in the first stake weight type.
     /// @param gasUsed The gas spent on all lookups in this call.
     struct StakeCache {
@@ -38,7 +38,7 @@ library StakeTables {
             bytes4 missing = IWorkflowStateMachineErrors.TableMissing.selector;
             return (0, encodeError(missing, uint160(operatorSet.avs), operatorSet.id));
         }
-        uint256 key = uint256(uint160(operatorSet.avs)) << 32 | operatorSet.id;
+        uint256 key = _keyOf(operatorSet, referenceTimestamp);
         if (key != stakeCache.operatorSet) {
             if (stakeCache.gasUsed >= STAKE_LOOKUP_GAS_BUDGET) return (referenceTimestamp, errorData);
             uint256 gasBefore = gasleft();
@@ -52,6 +52,18 @@ library StakeTables {
         if (total == 0 || total < requiredStake) {
             errorData = encodeError(IWorkflowStateMachineErrors.RequiredStakeNotMet.selector, requiredStake, total);
         }
+    }
+
+    /// @notice Caches a total stake that the caller has read from the verifier. `latestTable` uses it only if that
+    /// table is still the operator set's latest.
+    function remember(
+        StakeCache memory stakeCache,
+        OperatorSet memory operatorSet,
+        uint32 referenceTimestamp,
+        uint256 total
+    ) internal pure {
+        stakeCache.operatorSet = _keyOf(operatorSet, referenceTimestamp);
+        stakeCache.total = total;
     }
 
     /// @notice Returns the encoded TableStale error if the table expires before the deadline, and empty bytes
@@ -71,6 +83,10 @@ library StakeTables {
         if (maxStaleness != 0 && deadline > freshUntil) {
             errorData = abi.encodeWithSelector(IWorkflowStateMachineErrors.TableStale.selector, deadline, freshUntil);
         }
+    }
+
+    function _keyOf(OperatorSet memory operatorSet, uint32 referenceTimestamp) private pure returns (uint256) {
+        return uint256(uint160(operatorSet.avs)) << 64 | uint256(operatorSet.id) << 32 | referenceTimestamp;
     }
 
     /// @dev Returns a table's total stake, or zero if the ECDSA verifier reverts because the table is empty or its

@@ -77,6 +77,18 @@ contract FailurePoliciesTest is Flows {
         }
     }
 
+    /// @dev The result's own table has the stake, and belongs to the same operator set.
+    function test_aNewerTableWithTooLittleStakeFailsTheNextPhase() external {
+        Types.PhaseDefinition memory next = after_(by(immediate("next"), FRAGILE), 0);
+        next.requiredStake = STAKE;
+        bytes32 executionId = startedWith(list(by(immediate("first"), FRAGILE), next), plain(2));
+        scripted.setTableOf(AVS, FRAGILE, uint32(START) + 1, 0, STAKE - 1);
+        bytes memory certificate = takenCertificate(executionId, 0, 0, RESULT);
+        expectEvent();
+        emit Events.PhaseFailed(executionId, 1, 1, Errors.RequiredStakeNotMet.selector);
+        machine.submitPhaseResult(executionId, 0, 0, RESULT, certificate);
+    }
+
     function test_afterAFailureNothingElseStarts_andNothingIsTaken() external {
         Types.PhaseDefinition[] memory phases = list(
             immediate("first"),

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
+import {UUPSUpgradeable} from "@openzeppelin/contracts-upgradeable/proxy/utils/UUPSUpgradeable.sol";
+
 import {FeeVault} from "../../src/earlier/FeeVault.sol";
 import {
     IBN254CertificateVerifierTypes as VerifierTypes,
@@ -10,6 +12,7 @@ import {IFeeVaultTypes} from "../../src/interfaces/IFeeVault.sol";
 import {IOperatorTable} from "../../src/interfaces/IOperatorTable.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {OperatorInfoTree} from "../../src/libraries/OperatorInfoTree.sol";
+import {EarlierReleases} from "../support/EarlierReleases.sol";
 import {EcdsaOperators} from "../support/EcdsaOperators.sol";
 import {Flows} from "../support/Flows.sol";
 import {Machines} from "../support/Machines.sol";
@@ -31,10 +34,10 @@ contract Meter is IFeeVaultTypes {
 }
 
 /// @notice What things cost as transactions of their own, from cold storage, everything included. The figures are
-///         committed in snapshots/gas.json.
+///         committed in snapshots/gas.json and plain.json.
 /// forge-config: default.isolate = true
 /// forge-config: intense.isolate = true
-contract GasTest is Machines {
+contract GasTest is Machines, EarlierReleases {
     /// @dev Of a submission by everybody, also where another phase starts because of it.
     uint256 private constant RESULT_LIMIT = 330_000;
     /// @dev EIP-7825.
@@ -63,6 +66,37 @@ contract GasTest is Machines {
         vm.snapshotGasLastCall("gas", "executeWorkflow for the first time");
         machine.executeWorkflow(workflowId, "");
         vm.snapshotGasLastCall("gas", "executeWorkflow, one root phase, no payload");
+    }
+
+    /// @dev Returns the gas of all transactions of an execution that has no payload, no long result and no skip.
+    function _plainExecution(bytes32 workflowId, uint32 phaseCount, string memory name) private returns (uint256 used) {
+        bytes32 executionId = machine.executeWorkflow(workflowId, "");
+        used = vm.snapshotGasLastCall("plain", string.concat(name, ", start"));
+        for (uint32 i = 0; i < phaseCount; ++i) {
+            bytes memory certificate = certificateFor(executionId, i, 0, RESULT, EVERYBODY);
+            machine.submitPhaseResult(executionId, i, 0, RESULT, certificate);
+            used += vm.snapshotGasLastCall("plain", string.concat(name, ", result ", vm.toString(i)));
+        }
+    }
+
+    /// @dev Both executions have the same ID, so their messages take equally long to map to the curve.
+    function _assertCheaperThanRelease090(Types.PhaseDefinition[] memory phases, string memory name) private {
+        bytes32 workflowId = registered(phases);
+        machine.executeWorkflow(workflowId, "");
+        uint256 snapshot = vm.snapshotState();
+        uint256 used = _plainExecution(workflowId, uint32(phases.length), name);
+        vm.revertToState(snapshot);
+        UUPSUpgradeable(address(machine)).upgradeToAndCall(release090(), "");
+        uint256 released = _plainExecution(workflowId, uint32(phases.length), string.concat(name, " on 0.9.0"));
+        vm.assertTrue(used < released, string.concat(vm.toString(used), " against ", vm.toString(released)));
+    }
+
+    function test_gas_onePlainPhaseCostsLessThanInRelease090() external {
+        _assertCheaperThanRelease090(one(immediate("only")), "one phase");
+    }
+
+    function test_gas_twoPlainPhasesCostLessThanInRelease090() external {
+        _assertCheaperThanRelease090(two(), "two phases");
     }
 
     function _submission(Types.PhaseDefinition[] memory phases, uint256 mask, string memory name)

@@ -25,7 +25,7 @@ class GasCost(NamedTuple):
         return prices.adjust_gas(self.gas, self.new_slots)
 
 
-EXECUTE = GasCost(135_947, 2)
+EXECUTE = GasCost(127_308, 2)
 """Cost of starting an execution. Snapshot entry: "executeWorkflow, one root phase, no payload"."""
 SUBMIT = GasCost(247_778, 1)
 """Cost of submitting a result. Snapshot entry: "submitPhaseResult, last phase, all signed"."""
