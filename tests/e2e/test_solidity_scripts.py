@@ -39,6 +39,7 @@ from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId
 from hourglass.workflow.release import with_release
+from hourglass.workflow.rules import Rules, pin_rules
 
 CHOICES = "script/Choices.s.sol"
 IMPLEMENTATION_SLOT = "0x360894a13ba1a3210667c828492db98dca3e2076cc3735a920a3ca505d382bbc"
@@ -96,6 +97,23 @@ async def site(shared_chain: SharedChain) -> AsyncIterator[Site]:
 
 def twin() -> WorkflowDefinition:
     return load_workflow(f"{EXAMPLE}/workflow.py:oracle").compile()
+
+
+def compile_waits() -> WorkflowDefinition:
+    """Return the definition of the script `withWaits`, as Python compiles it under `rules: 2`."""
+
+    async def handler(ctx: Context) -> bytes:
+        return b""
+
+    pin_rules(Rules.CHECKED)
+    try:
+        workflow = Workflow("price-oracle", operator_set=1, threshold=6_667)
+        first = workflow.when(at_time(1_900_000_000), name="at time", timeout=600)(handler)
+        between = workflow.immediate(name="between", timeout=600, after=[first])(handler)
+        workflow.when(at_block(0x10008), name="at block", timeout=600, after=[between])(handler)
+        return workflow.compile()
+    finally:
+        pin_rules(None)
 
 
 def by_role(addresses: dict[str, Address]) -> dict[str, Address]:
@@ -238,6 +256,7 @@ MISTAKES: dict[str, tuple[str, Callable[[dict[str, Any]], None], str]] = {
     "one broadcast": ("withOneBroadcast", lambda _: None, "call it between vm.startBroadcast"),
     "percent": ("withPercent", lambda _: None, "write basis points"),
     "nothing to aggregate": ("withoutResults", lambda _: None, "'only' needs another phase's result"),
+    "wait for a price": ("withWaitForPrice", lambda _: None, "'only' waits for neither a time nor a block"),
     "no price": ("withoutPrice", lambda _: None, "'only' needs another phase's result"),
 }
 
@@ -270,13 +289,14 @@ async def test_settings_supply_what_an_early_context_lacks(
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("first", [0, 1], ids=["continuous", "coordination"])
+@pytest.mark.parametrize("first", [0, 1, 2], ids=["continuous", "coordination", "wait"])
 @pytest.mark.parametrize("is_release", [False, True])
 async def test_a_script_replaces_another_version_unless_it_is_a_release(
     first: int, is_release: bool, project: ScriptProject, site: Site
 ) -> None:
     chain, admin = site.chain(site.local.state_machine), site.local.admin
-    earlier = replace(twin(), phases=(replace(twin().phases[first], dependencies=()),))
+    phase = (*twin().phases[:2], compile_waits().phases[0])[first]
+    earlier = replace(twin(), phases=(replace(phase, dependencies=()),))
     await TransactionSender(chain, admin).send(
         RegisterWorkflow(with_release(earlier, b"\x07" * 32 if is_release else None))
     )
@@ -287,6 +307,21 @@ async def test_a_script_replaces_another_version_unless_it_is_a_release(
     latest = await chain.latest_workflow(admin.address, "price-oracle")
     assert latest is not None
     assert ("is a release" in done.stdout, latest.version) == ((True, 1) if is_release else (False, 2))
+
+
+@pytest.mark.processes
+async def test_a_script_registers_waits_as_python_does_and_only_once(
+    project: ScriptProject, site: Site
+) -> None:
+    chain = site.chain(site.local.state_machine)
+    listed = [{"name": STATE_MACHINE, "address": str(chain.state_machine)}]
+    context = site.context | {"deployed_l2_contracts": listed}
+    await succeed(project, context, script=CHOICES, function="withWaits")
+    printed = await succeed(project, context, script=CHOICES, function="withWaits")
+    latest = await chain.latest_workflow(site.local.admin.address, "price-oracle")
+    assert latest is not None
+    assert (latest.version, latest.definition) == (1, compile_waits())
+    assert f"Definition hash: 0x{latest.definition_hash.hex()}" in printed
 
 
 def build_in_both_languages() -> tuple[list[str], WorkflowDefinition]:

@@ -3,6 +3,7 @@ pragma solidity ^0.8.27;
 
 import {ITriggerConditionsTypes} from "../interfaces/ITriggerConditions.sol";
 import {IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
+import {Markers} from "./internal/Markers.sol";
 
 /// @notice The built-in reducers that an agent applies to a gRPC performer's observations. IDENTICAL and MAJORITY take
 /// any bytes, WEIGHTED_VOTE takes text, and the others take integers.
@@ -106,6 +107,25 @@ library Phases {
     ) internal pure returns (Types.PhaseDefinition memory phase) {
         phase = _phase(Types.PhaseType.CONDITIONAL, name, operatorSet, threshold, timeout);
         phase.triggerCondition = condition;
+    }
+
+    /// @notice Returns a phase that waits for `Conditions.atTime` or `atBlock`, as `when` does under `rules: 2`.
+    /// `Workflows.register` gives it three attempts, so an outage at its deadline neither skips nor fails it at once.
+    /// @dev Agents of release 0.9.0 and earlier refuse the workflow.
+    function when(string memory name, uint32 operatorSet, uint16 threshold, uint32 timeout, bytes memory condition)
+        internal
+        pure
+        returns (Types.PhaseDefinition memory phase)
+    {
+        uint256 kind = uint256(bytes32(condition));
+        require(
+            kind == uint256(ITriggerConditionsTypes.TriggerConditionType.TIME_THRESHOLD)
+                || kind == uint256(ITriggerConditionsTypes.TriggerConditionType.BLOCK_THRESHOLD),
+            string.concat("Phase '", name, "' waits for neither a time nor a block: use Phases.conditional.")
+        );
+        bytes memory always = abi.encode(ITriggerConditionsTypes.TriggerConditionType.NONE, "");
+        phase = conditional(name, operatorSet, threshold, timeout, always);
+        phase.metadata = Markers.openEndedWait(condition);
     }
 
     /// @notice Returns a phase that combines the results of its dependencies.

@@ -7,11 +7,15 @@ import {Settings} from "./Settings.sol";
 import {VM, broadcaster, printLine} from "./internal/Cheatcodes.sol";
 import {CoreContracts} from "./internal/CoreContracts.sol";
 import {DevkitContext} from "./internal/DevkitContext.sol";
+import {Markers} from "./internal/Markers.sol";
 
 /// @title Deploys a state machine and registers workflows from a Foundry script
 /// @notice Call `deploy` and `register` between `vm.startBroadcast` and `vm.stopBroadcast`. Forge runs the whole script
 /// before it sends a transaction, so nothing is sent if one of them reverts.
 library Workflows {
+    /// @dev The default of a branch under `rules: 2`.
+    uint8 private constant WAIT_ATTEMPTS = 3;
+
     /// @notice Deploys a state machine with its extensions, unless the context lists one on this chain or an earlier
     /// run has deployed it. Adds their addresses to the JSON object `addresses`.
     /// @param context The JSON text that DevKit passes to the script.
@@ -47,16 +51,35 @@ library Workflows {
             _requireInputs(phases[i]);
             _warnIfAnyStakeDecides(phases[i]);
         }
-        bytes32 definitionHash = keccak256(abi.encode(name, phases));
+        (Types.PhaseOptions[] memory options, bool hasWait) = _optionsOf(phases);
+        bytes32 definitionHash = keccak256(hasWait ? abi.encode(name, phases, options, 0) : abi.encode(name, phases));
         workflowId = _findUnchanged(machine, name, definitionHash);
         if (workflowId == 0) {
-            workflowId = machine.registerWorkflow(name, phases, new address[](0));
+            workflowId = hasWait
+                ? machine.registerWorkflowWithOptions(name, phases, options, 0, new address[](0))
+                : machine.registerWorkflow(name, phases, new address[](0));
             printLine(string.concat("Registered workflow: ", name));
         } else {
             printLine(string.concat("Unchanged workflow: ", name));
         }
         printLine(string.concat("Workflow ID: ", VM.toString(workflowId)));
         printLine(string.concat("Definition hash: ", VM.toString(definitionHash)));
+    }
+
+    /// @dev Returns the options that Python gives to the phases of `Phases.when`, and the defaults for all others. Such a
+    /// phase's stored condition always holds, so the state machine never skips it.
+    function _optionsOf(Types.PhaseDefinition[] memory phases)
+        private
+        pure
+        returns (Types.PhaseOptions[] memory options, bool hasWait)
+    {
+        options = new Types.PhaseOptions[](phases.length);
+        for (uint256 i = 0; i < phases.length; ++i) {
+            if (!Markers.hasOpenEndedWait(phases[i])) continue;
+            options[i].maxAttempts = WAIT_ATTEMPTS;
+            options[i].skipIfUnmet = true;
+            hasWait = true;
+        }
     }
 
     /// @dev Returns the ID of the latest version if it has this definition, and zero if a new version may replace it.
@@ -70,10 +93,9 @@ library Workflows {
         Types.WorkflowView memory latest = machine.getWorkflow(machine.computeWorkflowId(creator, name, version));
         if (latest.definitionHash == definitionHash) return latest.workflowId;
         // Schedules switch to a new version at once, and operators that have only the release could not run it. Every
-        // phase of a release has one of these markers.
-        bytes memory metadata = machine.getWorkflowPhases(latest.workflowId)[0].metadata;
+        // phase of a release has its digest.
         require(
-            !_contains(metadata, "\xffrelease") && !_contains(metadata, " release="),
+            !Markers.isRelease(machine.getWorkflowPhases(latest.workflowId)[0]),
             string.concat(
                 "The latest version of '",
                 name,
@@ -102,18 +124,9 @@ library Workflows {
         string[5] memory weak = ["median", "stake_weighted_mean", "mean", "sum", "weighted_vote"];
         for (uint256 i = 0; i < weak.length; ++i) {
             // In the metadata, a reducer's name follows its length.
-            if (_contains(phase.metadata, abi.encodePacked(bytes(weak[i]).length, weak[i]))) {
+            if (Markers.contains(phase.metadata, abi.encodePacked(bytes(weak[i]).length, weak[i]))) {
                 printLine(string.concat(start, "its reducer is ", weak[i], ". Use STAKE_WEIGHTED_MEDIAN or MAJORITY."));
             }
         }
-    }
-
-    function _contains(bytes memory data, bytes memory part) private pure returns (bool) {
-        for (uint256 start = 0; start + part.length <= data.length; ++start) {
-            uint256 same = 0;
-            while (same < part.length && data[start + same] == part[same]) ++same;
-            if (same == part.length) return true;
-        }
-        return false;
     }
 }

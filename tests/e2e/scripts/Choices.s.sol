@@ -51,6 +51,19 @@ contract Choices {
         _register(context, Phases.conditional("only", 1, 6667, 60, Conditions.priceBelow(1)));
     }
 
+    function withWaitForPrice(string memory, string memory context) public {
+        _register(context, Phases.when("only", 1, 6667, 60, Conditions.priceBelow(1)));
+    }
+
+    function withWaits(string memory, string memory context) public {
+        IWorkflowStateMachine.PhaseDefinition[] memory phases = new IWorkflowStateMachine.PhaseDefinition[](3);
+        phases[0] = Phases.when("at time", 1, 6667, 600, Conditions.atTime(1_900_000_000));
+        phases[1] = Phases.dependsOn(Phases.immediate("between", 1, 6667, 600), 0);
+        phases[2] = Phases.dependsOn(Phases.when("at block", 1, 6667, 600, Conditions.atBlock(0x10008)), 1);
+        vm.startBroadcast(DEPLOYER);
+        Workflows.register(Workflows.deploy(context, 0), "price-oracle", phases);
+    }
+
     function _register(string memory context, IWorkflowStateMachine.PhaseDefinition memory phase) private {
         IWorkflowStateMachine.PhaseDefinition[] memory phases = new IWorkflowStateMachine.PhaseDefinition[](1);
         phases[0] = phase;
