@@ -238,7 +238,9 @@ contract GasDeposits is ReentrancyGuardTransient {
     function setTarget(address target, uint32 maxGas, uint32 interval) external nonReentrant {
         Target storage settings = _targets[msg.sender][target];
         if (!settings.isListed) _accounts[msg.sender].targets.push(target);
-        (settings.maxGas, settings.interval, settings.isListed) = (maxGas, interval, true);
+        settings.maxGas = maxGas;
+        settings.interval = interval;
+        settings.isListed = true;
         emit TargetSet(msg.sender, target, maxGas, interval);
         if (maxGas == 0 && _reserves[msg.sender][target].size != 0) _setReserve(target, Reserve(0, 0, 0, ""));
     }
@@ -421,7 +423,8 @@ contract GasDeposits is ReentrancyGuardTransient {
         uint256 dueAt = uint256(settings.paidAt) + settings.interval;
         if (block.timestamp < dueAt) {
             if (!_hasSecondCall(settings, relayerId)) revert PaidTooRecently(dueAt);
-            (dueAt, settings.openedBy) = (settings.paidAt, 0);
+            dueAt = settings.paidAt;
+            settings.openedBy = 0;
         } else if (settings.interval != 0) {
             settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
             settings.openedBy = relayerId;
@@ -429,7 +432,8 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (time + VALUE_GRACE < dueAt) revert ValueBeforeInterval(dueAt - VALUE_GRACE, time);
         uint256 price = GasPrices.refunded(type(uint256).max);
         if (price > account.maxGasPrice) revert GasPriceAboveCap(account.maxGasPrice, price);
-        (uint256 available, uint256 least) = (_available(account), PAYMENT_GAS * price + 1);
+        uint256 available = _available(account);
+        uint256 least = PAYMENT_GAS * price + 1;
         if (available < least && available + _refillForAnyCall(sponsor, target) < least) {
             revert GasDepositTooSmall(available, least);
         }
@@ -477,8 +481,10 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (relayers.length > MAX_RELAYERS) revert TooManyRelayers(MAX_RELAYERS);
         Account storage account = _accounts[msg.sender];
         if (machine != account.machine) emit MachineSet(msg.sender, machine);
-        (account.perDay, account.maxGasPrice) = (perDay, maxGasPrice);
-        (account.machine, account.listsRelayers) = (machine, relayers.length != 0);
+        account.perDay = perDay;
+        account.maxGasPrice = maxGasPrice;
+        account.machine = machine;
+        account.listsRelayers = relayers.length != 0;
         account.relayers = relayers;
         emit TermsSet(msg.sender, perDay, maxGasPrice, relayers);
     }
@@ -517,7 +523,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @dev Moves a reserve's record to today, and returns what it can pay.
     function _refill(Account storage account, Reserve storage reserve) private returns (uint256) {
         uint96 added = _dueRefill(account, reserve);
-        (reserve.held, reserve.day) = (reserve.held + added, _today());
+        reserve.held += added;
+        reserve.day = _today();
         account.held += added;
         return _reserveLeft(account, reserve);
     }
@@ -600,26 +607,40 @@ contract GasDeposits is ReentrancyGuardTransient {
     ) private returns (uint256 amount) {
         Account storage account = _accounts[sponsor];
         Payment memory payment;
-        (payment.available, payment.share) = (_available(account), _shareLeft(sponsor, relayerId));
-        (payment.maxGas, payment.spent) = (_targets[sponsor][target].maxGas, _spentToday(account));
+        payment.available = _available(account);
+        payment.share = _shareLeft(sponsor, relayerId);
+        payment.maxGas = _targets[sponsor][target].maxGas;
+        payment.spent = _spentToday(account);
         payment.soleRelayer = _openShares(sponsor, relayerId);
         // The first write of a slot is the expensive one, so it must precede the measurement.
         uint256 writeGas = gasleft();
-        (account.spent, account.day, account.soleRelayer) = (payment.spent + 1, _today(), payment.soleRelayer);
+        _setDay(account, payment.spent + 1, _today(), payment.soleRelayer);
         writeGas -= gasleft();
         uint256 ordinary = Math.min(payment.available, payment.share);
         amount = _cost(payment.maxGas, gasAtStart, call, _overheadGas(writeGas), refundableGas);
         amount = Math.min(amount, payment.maxGas * account.maxGasPrice);
         if (amount <= ordinary) ordinary = amount;
         else _payRestFromReserve(sponsor, target, amount, payment);
-        (account.balance, account.spent) =
-        (account.balance - uint96(amount), SafeCast.toUint80(payment.spent + ordinary));
+        _setFunds(account, account.balance - uint96(amount), SafeCast.toUint80(payment.spent + ordinary));
         if (relayerId != payment.soleRelayer) {
             Share storage share = _shares[sponsor][relayerId];
             share.spent = share.spent - 1 + uint80(ordinary);
         }
         emit Reimbursed(sponsor, target, msg.sender, amount);
         _send(msg.sender, amount);
+    }
+
+    /// @dev With no check between the assignments, the compiler writes the slot once.
+    function _setDay(Account storage account, uint80 spent, uint16 day, uint64 soleRelayer) private {
+        account.spent = spent;
+        account.day = day;
+        account.soleRelayer = soleRelayer;
+    }
+
+    /// @dev Writes the slot once, as `_setDay` does.
+    function _setFunds(Account storage account, uint96 balance, uint80 spent) private {
+        account.balance = balance;
+        account.spent = spent;
     }
 
     /// @dev These writes are not measured, which outweighs the refunds that the payment can earn.
@@ -694,8 +715,10 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     function _available(Account storage account) private view returns (uint256) {
-        (uint256 balance, uint256 spent) = (account.balance, _spentToday(account));
-        (uint256 reserved, uint256 perDay) = (account.reserved, account.perDay);
+        uint256 balance = account.balance;
+        uint256 spent = _spentToday(account);
+        uint256 reserved = account.reserved;
+        uint256 perDay = account.perDay;
         if (balance <= reserved || perDay <= spent) return 0;
         unchecked {
             return Math.min(balance - reserved, perDay - spent);

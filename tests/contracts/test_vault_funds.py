@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 from types import ModuleType
 from typing import Any
 
@@ -17,6 +18,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]  # The first buil
 Node = dict[str, Any]
 CONTRACTS = ROOT / "contracts"
 FUNDS = "src/fees/VaultFunds.sol"
+PAID_GAS = "src/fees/VaultPaidGas.sol"
 GUARDED = {
     "Account": {"balance"},
     "Budget": {"perDay", "opening", "day"},
@@ -123,16 +125,28 @@ def test_every_function_of_the_vault_that_changes_state_stays_solvent(trees: dic
     assert unchecked == ["receive"]  # It only reverts.
 
 
-def test_the_vault_recognizes_the_renewal_account_that_the_package_deploys(compiled: ModuleType) -> None:
-    """A new build of `RenewalAccount` needs a new vault. Until then, its renewals would pay the aggregators."""
-    artifact = json.loads((CONTRACTS / "out/RenewalAccount.sol/RenewalAccount.json").read_text("utf-8"))
-    runtime = artifact["deployedBytecode"]
-    code = bytes.fromhex(runtime["object"].removeprefix("0x"))
-    assert code in load_contract("Renewals").bytecode
-    *others, machine = sorted(runtime["immutableReferences"].values(), key=len)
+def test_only_the_record_of_paid_gas_computes_slots(trees: dict[str, Node]) -> None:
+    """Its slots are hashes in transient storage, so they cannot be that of the debts' total."""
+    imports = {
+        (path, library)
+        for path, tree in trees.items()
+        for directive in nodes_of(tree, "ImportDirective")
+        if "Slot" in (library := PurePosixPath(directive["file"]).stem)
+    }
+    assert imports == {(PAID_GAS, "SlotDerivation"), (PAID_GAS, "TransientSlot")}
+
+
+def test_the_vault_recognizes_every_released_renewal_account_and_the_one_that_the_package_deploys() -> None:
+    """A new build of `RenewalAccount` needs a new vault. Until then, its renewals would pay the aggregators.
+
+    AtCostRenewals.t.sol checks the positions of the immutables, by renewing with each build.
+    """
     source = (CONTRACTS / "src/libraries/RenewalAccounts.sol").read_text("utf-8")
-    assert f"CODE_HASH = 0x{keccak(code).hex()};" in source
-    assert f"CODE_BYTES = {len(code):_};" in source
-    for references in (machine, [reference for immutable in others for reference in immutable]):
-        offsets = sorted(reference["start"] for reference in references)
-        assert 'hex"{}"'.format("".join(f"{offset:04x}" for offset in offsets)) in source
+    sizes = [int(size) for size in re.findall(r"CODE_BYTES_\d+ = ([\d_]+);", source)]
+    hashes = set(re.findall(r"0x([0-9a-f]{64}),", source))
+    released = (ROOT / "hourglass/chain/released").glob("*/Renewals.json")
+    factories = {bytes.fromhex(json.loads(path.read_text("utf-8"))["bytecode"][2:]) for path in released}
+    factories.add(load_contract("Renewals").bytecode)
+    # A factory's creation code ends with the account's runtime code, whose immutables are still zero.
+    recognized = [hashes & {keccak(code[-size:]).hex() for size in sizes} for code in factories]
+    assert sorted(map(list, recognized)) == [[code_hash] for code_hash in sorted(hashes)]

@@ -41,7 +41,9 @@ contract AtCostVault is VaultBalances {
         for (uint256 i = 0; i < modules_.length; ++i) {
             if (modules_[i].code.length == 0) revert NotAContract(modules_[i]);
         }
-        (STARTS, RECOUNTS, PAYOUTS) = (starts, recounts, payouts);
+        STARTS = starts;
+        RECOUNTS = recounts;
+        PAYOUTS = payouts;
     }
 
     /// @dev Rejects plain transfers, which would name no account.
@@ -113,7 +115,8 @@ contract AtCostVault is VaultBalances {
     /// bears any excess. Both are zero if the execution paid nothing to this vault.
     function coverOf(bytes32 executionId) external view returns (uint256 amount, uint256 maxGasPrice) {
         Escrow storage escrow = _escrows[executionId];
-        (amount, maxGasPrice) = (escrow.gas, _terms[escrow.termsId].maxGasPrice);
+        amount = escrow.gas;
+        maxGasPrice = _terms[escrow.termsId].maxGasPrice;
         if (escrow.payerId == 0) return (amount, maxGasPrice);
         address payer = _payers[escrow.payerId];
         amount += Math.min(_debitable(payer), Math.saturatingSub(_limitToFinish(payer), amount));
@@ -124,8 +127,10 @@ contract AtCostVault is VaultBalances {
     function escrowOf(bytes32 executionId) external view returns (EscrowView memory found) {
         Escrow storage escrow = _escrows[executionId];
         if (escrow.termsId == 0) return found;
-        (found.payer, found.scheduleId) = (_payerOf(executionId), escrow.termsId);
-        (found.perPhase, found.amount) = (Math.max(_phaseFee(executionId), 1), _feesIn(escrow) + escrow.gas);
+        found.payer = _payerOf(executionId);
+        found.scheduleId = escrow.termsId;
+        found.perPhase = Math.max(_phaseFee(executionId), 1);
+        found.amount = _feesIn(escrow) + escrow.gas;
         (bool isRunning, uint256 phaseCount, uint256 resolved) = MachineViews.executionSummary(machine, executionId);
         for (uint256 i = 0; isRunning && i < phaseCount; ++i) {
             if (resolved >> i & 1 == 0) ++found.remaining;
@@ -181,7 +186,7 @@ contract AtCostVault is VaultBalances {
         if (isLast && (escrow.streams != 0 || escrow.flags & HELD != 0)) _end(executionId, escrow);
         uint256 margin = 0;
         if (settlement.submitter != address(0)) {
-            if (settlement.submitter == tx.origin) _gasPaidBack += gasAtEntry - gasleft();
+            _recordPaidGas(settlement.submitter, gasAtEntry - gasleft());
             uint256 ownGas;
             (ownGas, margin) = _chargeOwnGasAndMargin(escrow, _pools[key], gasAtEntry);
             gas += ownGas;
@@ -200,7 +205,7 @@ contract AtCostVault is VaultBalances {
             gasUsed = Math.saturatingSub(gasUsed, REPEATED_GAS - (isBatch ? BATCHED_CALLDATA_GAS : 0));
         }
         _isIntrinsicGasPaid = true;
-        if (submitter == tx.origin) _gasPaidBack += gasUsed;
+        _recordPaidGas(submitter, gasUsed);
         return gasUsed * GasPrices.refunded(_terms[escrow.termsId].maxGasPrice);
     }
 

@@ -44,7 +44,10 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
             total -= _parts[msg.sender][keys[i]];
             delete _parts[msg.sender][keys[i]];
         }
-        if (keys.length != 0) total += _parts[msg.sender][keys[0]] = part;
+        if (keys.length != 0) {
+            _parts[msg.sender][keys[0]] = part;
+            total += part;
+        }
         _budgets[msg.sender].parts = SafeCast.toUint96(total);
         _setBudget(perDay);
     }
@@ -68,7 +71,8 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
             --_budgets[msg.sender].sponsored;
             allowance.spent = 0;
         }
-        (allowance.perDay, allowance.isSponsored) = (perDay, false);
+        allowance.perDay = perDay;
+        allowance.isSponsored = false;
         emit SpenderAllowed(msg.sender, spender, perDay);
     }
 
@@ -90,7 +94,10 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     /// @inheritdoc ISponsoredStarts
     function chargeTo(address payer) external staysSolvent returns (bool isSponsored) {
         isSponsored = _allowances[payer][msg.sender].isSponsored;
-        if (isSponsored) (_nextInitiator, _nextPayer) = (msg.sender, payer);
+        if (isSponsored) {
+            _nextInitiator = msg.sender;
+            _nextPayer = payer;
+        }
     }
 
     /// @inheritdoc ISponsoredStarts
@@ -103,6 +110,7 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
             _overdrawer = address(0);
         }
         if (amount > limit) revert BudgetSpent(amount, limit);
+        if (_renewing != 0) _confirmRenewal(recipient);
         _spendAllowance(payer, amount);
         emit Spent(payer, msg.sender, recipient, amount);
         _give(recipient, amount);
@@ -111,8 +119,7 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     /// @inheritdoc IFeeCredits
     /// @dev The measured call ran a consumer's code, which may have earned storage refunds. The recipient therefore gets
     /// four fifths. If it is an aggregator, the last fifth goes to the aggregators as a group. Only a listed
-    /// aggregator is paid from the overdraft, and only through a sponsored spender. Earlier payments are deducted only if
-    /// they, and this one, went to the transaction's sender.
+    /// aggregator is paid from the overdraft, and only through a sponsored spender.
     function payGas(address payer, address recipient, uint256 gasUsed, uint256 paidBefore)
         external
         staysSolvent
@@ -120,10 +127,7 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     {
         uint256 gasAtEntry = gasleft();
         if (recipient == payer || recipient == address(0)) return 0;
-        gasUsed = Math.min(gasUsed, type(uint64).max);
-        if (recipient == tx.origin) {
-            gasUsed = Math.saturatingSub(gasUsed, Math.saturatingSub(_gasPaidBack, paidBefore));
-        }
+        gasUsed = Math.saturatingSub(Math.min(gasUsed, type(uint64).max), _gasPaidSince(recipient, paidBefore));
         return _payGas(payer, recipient, gasUsed, gasAtEntry);
     }
 
@@ -184,7 +188,11 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
 
     function _setBudget(uint80 perDay) private {
         Account storage account = _accounts[msg.sender];
-        if (account.id == 0) _payers[account.id = ++_shared.lastPayerId] = msg.sender;
+        if (account.id == 0) {
+            _shared.lastPayerId += 1;
+            account.id = _shared.lastPayerId;
+            _payers[account.id] = msg.sender;
+        }
         _setOwnBudget(perDay);
         emit BudgetSet(msg.sender, perDay);
         _deposit(msg.sender);
@@ -203,6 +211,13 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
         if (!_trySend(recipient, amount, gasleft())) revert EtherRefused(recipient, amount);
     }
 
+    /// @dev A renewal account reimburses its caller. Unless that is the aggregator that sent the transaction, the
+    /// account's owner has renewed, and pays as for any start.
+    function _confirmRenewal(address caller) private {
+        if (caller != tx.origin) _escrows[_renewing].flags &= ~RENEWAL;
+        _renewing = 0;
+    }
+
     function _payGas(address payer, address recipient, uint256 gasUsed, uint256 gasAtEntry)
         private
         returns (uint256 amount)
@@ -218,7 +233,7 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
         (amount, kept) = _splitGasCost(gasUsed * price, available, isAggregator);
         _spendAllowance(payer, amount + kept - 1);
         _setAggregatorsFund(_shared.aggregators + kept);
-        if (recipient == tx.origin && price != 0) _gasPaidBack += Math.min(gasUsed, _gasCoveredBy(amount, price));
+        if (price != 0) _recordPaidGas(recipient, Math.min(gasUsed, _gasCoveredBy(amount, price)));
         emit Spent(payer, msg.sender, recipient, amount + kept);
         _give(recipient, amount);
     }

@@ -9,10 +9,11 @@ import {IWorkflowStateMachine} from "../interfaces/IWorkflowStateMachine.sol";
 import {GasPayments} from "../libraries/GasPayments.sol";
 import {GasPrices} from "../libraries/GasPrices.sol";
 import {VaultFunds} from "./VaultFunds.sol";
+import {VaultPaidGas} from "./VaultPaidGas.sol";
 
 /// @title The storage of AtCostVault and its modules, and the moves between its accounts
-/// @dev Modules run by `delegatecall`, so only this contract and VaultFunds declare storage.
-abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
+/// @dev Modules run by `delegatecall`, so only this contract and its bases declare storage.
+abstract contract VaultLedger is VaultFunds, VaultPaidGas, ReentrancyGuardTransient {
     using SafeCast for uint256;
 
     /// @param spent What the spender took on `day`. For a sponsored spender, the estimated cost of its starts.
@@ -124,9 +125,6 @@ abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
     /// @dev The fees that had returned before a recount. Written only if the rebate paid some of the execution's fees.
     mapping(bytes32 executionId => uint256) internal _returnedFees;
 
-    /// @dev The gas for which the transaction's sender has been reimbursed. A payment to any other account does not
-    /// count, because whoever made it could erase the sender's reimbursement.
-    uint256 internal transient _gasPaidBack;
     /// @dev True once a result has been reimbursed for the transaction's intrinsic gas.
     bool internal transient _isIntrinsicGasPaid;
     address internal transient _nextInitiator;
@@ -137,6 +135,8 @@ abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
     uint256 internal transient _refundableGas;
     /// @dev The spender that has just started, and whose next `pay` may use the overdraft for the start's gas.
     address internal transient _overdrawer;
+    /// @dev The execution that a sponsored renewal account has just started. Its next `pay` names the account's caller.
+    bytes32 internal transient _renewing;
 
     modifier onlyMachine() {
         if (msg.sender != address(machine)) revert OnlyMachine(address(machine), msg.sender);
@@ -165,7 +165,8 @@ abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
 
     /// @dev Returns what the account can spend today beyond its budget and the locks of its running executions.
     function _overdraftLeft(address payer) internal view returns (uint256) {
-        (uint256 budget, Account storage account) = (_budgets[payer].perDay, _accounts[payer]);
+        uint256 budget = _budgets[payer].perDay;
+        Account storage account = _accounts[payer];
         uint256 committed = Math.max(_spentToday(account), budget) + account.running * RUNNING_UNIT;
         return Math.saturatingSub(DAY_BUDGETS * budget, committed);
     }
@@ -186,11 +187,20 @@ abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
     }
 
     function _countSpendingBy(Allowance storage allowance, uint256 amount) internal {
-        (allowance.spent, allowance.day) = ((_spentTodayBy(allowance) + amount).toUint96(), _today());
+        uint24 today = _today();
+        allowance.spent = (_spentTodayBy(allowance) + amount).toUint96();
+        allowance.day = today;
     }
 
     function _countSpending(Account storage account, uint256 amount) internal {
-        (account.spent, account.day) = (uint80(Math.min(_spentToday(account) + amount, type(uint80).max)), _today());
+        _setSpentToday(account, Math.min(_spentToday(account) + amount, type(uint80).max));
+    }
+
+    function _setSpentToday(Account storage account, uint256 spent) internal {
+        // With no call between the assignments, the compiler writes the slot once.
+        uint24 today = _today();
+        account.spent = uint80(spent);
+        account.day = today;
     }
 
     function _credit(address recipient, uint256 amount) internal {
@@ -359,7 +369,8 @@ abstract contract VaultLedger is VaultFunds, ReentrancyGuardTransient {
 
     function _setLoad(uint256 total) internal {
         Load memory load = _currentLoad();
-        (load.total, load.current) = (total.toUint80(), uint72(Math.min(total, load.current)));
+        load.total = total.toUint80();
+        load.current = uint72(Math.min(total, load.current));
         _load = load;
     }
 

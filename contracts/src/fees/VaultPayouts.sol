@@ -141,7 +141,8 @@ contract VaultPayouts is VaultLedger {
     /// @notice Returns whether a report's shares are still withheld, and its absences after all corrections.
     function absencesOf(AbsenceReport calldata report) external view returns (bool isOpen, uint16[] memory missedBps) {
         bytes32 id = keccak256(abi.encode(report));
-        (isOpen, missedBps) = (_reports[id].isOpen, new uint16[](report.absences.length));
+        isOpen = _reports[id].isOpen;
+        missedBps = new uint16[](report.absences.length);
         for (uint256 i = 0; i < missedBps.length; ++i) {
             missedBps[i] = uint16(report.absences[i].missedBps - _excused[id][i]);
         }

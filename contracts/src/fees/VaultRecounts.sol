@@ -200,7 +200,8 @@ contract VaultRecounts is VaultLedger {
             MinimalProofs.requireCertificate(ticks[i].certificate);
             if (2 * count <= last[1]) last[1] = 0;
             total += Math.min(Math.saturatingSub(count, last[1]), ticks[i].tick - last[0]);
-            (last[0], last[1]) = (ticks[i].tick, Math.max(count, last[1]));
+            last[0] = ticks[i].tick;
+            last[1] = Math.max(count, last[1]);
         }
     }
 
@@ -262,7 +263,8 @@ contract VaultRecounts is VaultLedger {
         Escrow storage escrow = _escrows[executionId];
         if (escrow.flags & REBATED == 0) return type(uint256).max;
         bytes32 workflowId = machine.getPhase(executionId, 0).workflowId;
-        (Plan storage plan, Terms storage terms) = (_plans[workflowId], _terms[escrow.termsId]);
+        Plan storage plan = _plans[workflowId];
+        Terms storage terms = _terms[escrow.termsId];
         uint256 locked = _phaseFee(executionId) * MachineViews.phaseCount(machine, workflowId);
         locked += uint256(plan.ticks) * terms.tickFee + uint256(plan.duration) * terms.secondFee;
         return Math.saturatingSub(locked, _returnedFees[executionId]);
@@ -322,7 +324,9 @@ contract VaultRecounts is VaultLedger {
         uint256[3] memory held = [uint256(pool.operators), pool.aggregators, pool.protocol];
         for (uint256 i = 0; i < held.length; ++i) {
             uint256 part = Math.min(wanted[i], held[i]);
-            (wanted[i], held[i], taken) = (wanted[i] - part, held[i] - part, taken + part);
+            wanted[i] -= part;
+            held[i] -= part;
+            taken += part;
         }
         _setEarnings(pool, held[0], held[1], held[2]);
     }
@@ -330,7 +334,7 @@ contract VaultRecounts is VaultLedger {
     function _uncountSpending(Escrow storage escrow, uint256 amount) private {
         if (escrow.payerId == 0) return;
         Account storage account = _accounts[_payers[escrow.payerId]];
-        (account.spent, account.day) = (uint80(Math.saturatingSub(_spentToday(account), amount)), _today());
+        _setSpentToday(account, Math.saturatingSub(_spentToday(account), amount));
     }
 
     function _reimburse(bytes32 executionId, uint256 gasAtStart) private {

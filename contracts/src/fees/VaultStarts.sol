@@ -64,7 +64,10 @@ contract VaultStarts is VaultTerms {
         escrow.fees = _toFees(price.fees);
         escrow.termsId = _shared.lastTermsId;
         escrow.streams = plan.streams;
-        if (plan.streams == phaseCount && _isRenewal(initiator)) escrow.flags |= RENEWAL;
+        if (plan.streams == phaseCount && _isRenewal(initiator, escrow.payerId != 0)) {
+            escrow.flags |= RENEWAL;
+            if (escrow.payerId != 0) _renewing = executionId;
+        }
         if (_current().pricer != address(0)) {
             escrow.flags |= PRICED;
             _setLoad(_load.total + price.perPhase * phaseCount);
@@ -119,7 +122,9 @@ contract VaultStarts is VaultTerms {
             Admission memory start = _check(payer, initiator, price, phaseCount, block.basefee);
             _debit(payer, price.fees + start.gas);
             account.running += uint32(start.running);
-            (escrow.gas, escrow.running, escrow.payerId) = (start.gas.toUint64(), start.running.toUint24(), account.id);
+            escrow.gas = start.gas.toUint64();
+            escrow.running = start.running.toUint24();
+            escrow.payerId = account.id;
             if (payer != initiator) _countSpendingBy(_allowances[payer][initiator], start.estimate);
             _overdrawer = start.mayOverdraw ? initiator : address(0);
             return escrow;
@@ -167,14 +172,20 @@ contract VaultStarts is VaultTerms {
     /// schedule stops at the budget.
     function _isQuiet(address payer, address initiator) private view returns (bool) {
         if (payer == initiator) return false;
-        (Allowance storage allowance, Budget storage budget) = (_allowances[payer][initiator], _budgets[payer]);
+        Allowance storage allowance = _allowances[payer][initiator];
+        Budget storage budget = _budgets[payer];
         uint256 share = budget.perDay / Math.max(budget.sponsored, 2);
         return allowance.isSponsored && _spentTodayBy(allowance) < share;
     }
 
-    /// @dev Consumers run in aggregators' transactions too, so the initiator's code must prove what it is.
-    function _isRenewal(address initiator) private view returns (bool) {
-        return RenewalAccounts.isGenuine(initiator, address(machine)) && _positionOf(tx.origin) != 0;
+    /// @dev Returns true for a renewal that an aggregator has sent. Consumers run in aggregators' transactions too, so the
+    /// initiator's code must prove what it is, and its owner must not be the caller. A sponsored account names its caller
+    /// afterwards (`VaultBalances._confirmRenewal`). Any other never does, so its owner must be unable to call.
+    function _isRenewal(address initiator, bool isSponsored) private view returns (bool) {
+        if (!RenewalAccounts.isGenuine(initiator, address(machine)) || _positionOf(tx.origin) == 0) return false;
+        if (isSponsored) return true;
+        address owner = RenewalAccounts.ownerOf(initiator);
+        return owner == tx.origin || owner.code.length == 0;
     }
 
     function _perPhase(bytes32 workflowId, address initiator, bytes calldata payload, uint32 phaseCount)
@@ -225,7 +236,8 @@ contract VaultStarts is VaultTerms {
     function _measure(bytes32 workflowId) private view returns (Plan memory plan, Stream[] memory streams) {
         Types.PhaseDefinition[] memory phases = machine.getWorkflowPhases(workflowId);
         Types.PhaseOptions[] memory options = machine.getWorkflowOptions(workflowId);
-        (plan.isKnown, streams) = (true, new Stream[](phases.length));
+        plan.isKnown = true;
+        streams = new Stream[](phases.length);
         for (uint256 i = 0; i < phases.length; ++i) {
             uint256 interval = StreamPlans.intervalOf(phases[i]);
             if (interval == 0) continue;

@@ -54,8 +54,11 @@ abstract contract VaultTerms is VaultLedger {
     function scheduleAt(uint32 scheduleId) public view returns (FeeSchedule memory found) {
         if (scheduleId == 0 || scheduleId > _shared.lastTermsId) return found;
         Terms storage stored = _terms[uint16(scheduleId)];
-        (found.workflowFee, found.pricer, found.phaseFee) = (stored.workflowFee, stored.pricer, stored.phaseFee);
-        (found.protocolRecipient, found.protocolBps) = (stored.protocolRecipient, stored.protocolBps);
+        found.workflowFee = stored.workflowFee;
+        found.pricer = stored.pricer;
+        found.phaseFee = stored.phaseFee;
+        found.protocolRecipient = stored.protocolRecipient;
+        found.protocolBps = stored.protocolBps;
         found.maxGasPrice = stored.maxGasPrice;
     }
 

@@ -27,7 +27,8 @@ interface IFeeCredits {
     /// capped at the caller's available allowance. Never reverts.
     /// @param gasUsed The gas that the caller measured. The vault adds its own gas use.
     /// @param paidBefore The value of `gasPaidBack()` when the caller began to measure. Gas for which the
-    /// transaction's sender has been reimbursed since then is not paid to it again.
+    /// recipient has been reimbursed since then is not paid again. Vaults of 0.9.0 and earlier deduct payments to any
+    /// account.
     /// @return amount The amount paid, in wei.
     function payGas(address payer, address recipient, uint256 gasUsed, uint256 paidBefore)
         external
@@ -45,7 +46,6 @@ interface IFeeCredits {
     /// @return available The unspent part of today's limit, capped at the account's credit.
     function allowanceOf(address account, address spender) external view returns (uint256 perDay, uint256 available);
 
-    /// @notice Returns the gas for which this vault has reimbursed the sender of the current transaction. Vaults of
-    /// 0.9.0 and earlier count payments to any account.
+    /// @notice Returns the gas that this vault has reimbursed in the current transaction.
     function gasPaidBack() external view returns (uint256);
 }

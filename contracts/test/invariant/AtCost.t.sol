@@ -9,18 +9,14 @@ import {IFeeVaultEvents as Events, IFeeVaultTypes as Fees} from "../../src/inter
 import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {AtCostVaults} from "../support/AtCostVaults.sol";
+import {OwnHandler} from "../support/OwnHandler.sol";
 import {RefusingReceiver} from "../support/Receivers.sol";
 import {Vm} from "../support/Test.sol";
 
 /// @notice Random use of an AtCostVault by an honest and a Byzantine aggregator. The honest one reacts as late as it can.
-/// @dev The contract is its own handler. Results, cancellations, timeouts and refunds are sent without `try`, so
-/// `fail_on_revert` checks that the vault never makes one revert.
-contract AtCostInvariant is AtCostVaults {
-    struct FuzzSelector {
-        address addr;
-        bytes4[] selectors;
-    }
-
+/// @dev Results, cancellations, timeouts and refunds are sent without `try`, so `fail_on_revert` checks that the vault
+/// never makes one revert.
+contract AtCostInvariant is AtCostVaults, OwnHandler {
     /// @dev Phase 0 of an execution, once it has ended as a stream.
     struct EndedStream {
         Meter.StreamId id;
@@ -78,16 +74,6 @@ contract AtCostInvariant is AtCostVaults {
         _pass(3 days);
         this.start(1, 1);
         this.advance(0, 2, 0, 255);
-    }
-
-    function targetSenders() external pure returns (address[] memory senders) {
-        senders = new address[](1);
-        senders[0] = named("sender");
-    }
-
-    function targetContracts() external view returns (address[] memory targets) {
-        targets = new address[](1);
-        targets[0] = address(this);
     }
 
     function targetSelectors() external view returns (FuzzSelector[] memory targets) {

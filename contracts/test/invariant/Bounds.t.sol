@@ -4,15 +4,10 @@ pragma solidity ^0.8.30;
 import {IAtCostVault as AtCost} from "../../src/interfaces/IAtCostVault.sol";
 import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
 import {AnyMachine} from "../support/AnyMachine.sol";
+import {OwnHandler} from "../support/OwnHandler.sol";
 
 /// @notice The two rules of VaultFunds, under random calls and false reports of the state machine.
-/// @dev The contract is its own handler.
-contract BoundsInvariant is AnyMachine {
-    struct FuzzSelector {
-        address addr;
-        bytes4[] selectors;
-    }
-
+contract BoundsInvariant is AnyMachine, OwnHandler {
     uint256 private clock = START;
     uint256 private openingBalance = BALANCE;
 
@@ -36,16 +31,6 @@ contract BoundsInvariant is AnyMachine {
         assertSolvent();
         assertWithinThreeBudgets(openingBalance);
         vm.assertEq(balanceOf(saver), SAVINGS, "an account without a budget");
-    }
-
-    function targetSenders() external pure returns (address[] memory senders) {
-        senders = new address[](1);
-        senders[0] = named("sender");
-    }
-
-    function targetContracts() external view returns (address[] memory targets) {
-        targets = new address[](1);
-        targets[0] = address(this);
     }
 
     function targetSelectors() external view returns (FuzzSelector[] memory targets) {

@@ -90,6 +90,12 @@ contract OpenFunds is VaultFunds {
         }
     }
 
+    /// @return balance The payer's balance.
+    /// @return opening The level from which the fall is counted, if `isToday`. Otherwise the fall is zero.
+    function levels() external view returns (uint256 balance, uint256 opening, bool isToday) {
+        return (_accounts[PAYER].balance, _budgets[PAYER].opening, _budgets[PAYER].day == _today());
+    }
+
     function _escrowOf(uint256[3] calldata values) private pure returns (Escrow memory value) {
         value.fees = int72(int256(values[0]));
         value.gas = uint64(values[1]);
@@ -149,7 +155,6 @@ contract VaultFundsProof is Test {
 
     /// @notice Proves: if another account's move lowers a balance that has a budget, the day's fall rises by exactly as
     /// much, and stays within three budgets. The fall is zero at midnight.
-    /// Not proven: that deposits and withdrawals do not lower the fall. AtCostDailyBound.t.sol tests that.
     function check_a_balance_falls_only_within_three_budgets(uint8 kind, uint256[3] calldata values) public {
         (int256 balance, int256 fallen, int256 limit) = funds.standing();
         vm.assume(limit != 0);
@@ -161,10 +166,42 @@ contract VaultFundsProof is Test {
         }
     }
 
+    /// @notice Proves: a deposit raises the balance and the level from which its fall is counted by the same amount. The
+    /// day's fall therefore stays as it is, and the deposit makes no room.
+    function check_a_deposit_makes_no_room(uint256 amount) public {
+        (uint256 balance, uint256 opening, bool isToday) = funds.levels();
+        _perform(OTHER, OpenFunds.Move.ADD_TO_BALANCE, amount);
+        (uint256 balanceAfter, uint256 openingAfter, bool isTodayAfter) = funds.levels();
+        assert(isTodayAfter == isToday);
+        unchecked {
+            assert(balanceAfter == balance + amount);
+            if (isToday) assert(openingAfter == opening + amount);
+        }
+    }
+
+    /// @notice Proves: a withdrawal empties the balance, and leaves the day's fall as the level from which the fall is
+    /// counted, or zero after a rise. The fall therefore does not shrink, and the withdrawal makes no room.
+    function check_a_withdrawal_makes_no_room() public {
+        (uint256 balance, uint256 opening, bool isToday) = funds.levels();
+        _perform(PAYER, OpenFunds.Move.EMPTY_OWN_BALANCE, 0);
+        (uint256 balanceAfter, uint256 openingAfter, bool isTodayAfter) = funds.levels();
+        assert(isTodayAfter == isToday);
+        assert(balanceAfter == 0);
+        unchecked {
+            if (isToday) assert(openingAfter == (opening > balance ? opening - balance : 0));
+        }
+    }
+
     // ── Helpers ──────────────────────────────────────────────────────────────────────────────────────
 
     function _move(address sender, uint8 kind, uint256[3] calldata values) private {
         bytes memory data = abi.encodeCall(funds.move, (OpenFunds.Move(kind), values));
+        vm.prank(sender);
+        _call(0, data);
+    }
+
+    function _perform(address sender, OpenFunds.Move kind, uint256 value) private {
+        bytes memory data = abi.encodeCall(funds.move, (kind, [value, 0, 0]));
         vm.prank(sender);
         _call(0, data);
     }

@@ -29,6 +29,7 @@ abstract contract AtCostVaults is MeteredStreams {
     uint256 internal constant PAYOUT_GAS = 250_000;
     uint256 internal constant BALANCE = 1 ether;
     uint80 internal constant BUDGET = 0.1 ether;
+    string internal constant RELEASE_060 = "dbc3f360";
     string internal constant RELEASE_080 = "4362441f";
     string internal constant RELEASE_090 = "e86bcb3c";
 
@@ -83,10 +84,10 @@ abstract contract AtCostVaults is MeteredStreams {
 
     /// @dev Replaces the vault with that of a release, in which the payer gets the same balance and budget.
     function useReleasedVault(string memory release) internal {
-        address first = _released(release, "VaultStarts", abi.encode(machine));
-        address second = _released(release, "VaultRecounts", abi.encode(machine));
-        address third = _released(RELEASE_080, "VaultPayouts", abi.encode(machine, table));
-        _useVault(_released(release, "AtCostVault", abi.encode(machine, first, second, third)));
+        address first = released(release, "VaultStarts", abi.encode(machine));
+        address second = released(release, "VaultRecounts", abi.encode(machine));
+        address third = released(RELEASE_080, "VaultPayouts", abi.encode(machine, table));
+        _useVault(released(release, "AtCostVault", abi.encode(machine, first, second, third)));
         starts.setTerms(usualTerms());
         machine.setFeeVault(address(atCost));
         fundPayer();
@@ -105,8 +106,8 @@ abstract contract AtCostVaults is MeteredStreams {
         payouts = VaultPayouts(made);
     }
 
-    function _released(string memory release, string memory name, bytes memory arguments)
-        private
+    function released(string memory release, string memory name, bytes memory arguments)
+        internal
         returns (address made)
     {
         string memory path = string.concat("../hourglass/chain/released/", release, "/", name, ".json");

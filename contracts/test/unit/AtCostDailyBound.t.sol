@@ -85,6 +85,43 @@ contract AtCostDailyBoundTest is AtCostVaults {
         recountBy(listed[0], Meter.StreamId(id, 0, 1), 48, 48);
     }
 
+    /// @dev Commands choose a budget of at least half of all locks.
+    function test_besideLocksOfTwoBudgetsAResultCanCostTheRestOfTheBudget() external solvent {
+        bytes32 id = fromBalance(action);
+        uint256 locks = lockOf(id) + lockOf(fromBalance(_stream(4, 48)));
+        vm.assertTrue(locks > 2 * BUDGET * 95 / 100 && locks <= 2 * BUDGET, "almost two budgets");
+        _spend(BUDGET / 4);
+        (uint256 cover,) = atCost.coverOf(id);
+        vm.assertTrue(cover >= GAS_LOCK + BUDGET - spentToday(), "the lock and the rest of the budget");
+        setGas(100 gwei, 100 gwei);
+        vm.assertTrue(resultBy(listed[0], id, 0) > 10 * GAS_LOCK, "reimbursed far beyond the lock");
+        vm.assertEq(openPool().aggregators, FEE * 15 / 100 + 200_000 * 100 gwei, "the margin, which is paid last");
+    }
+
+    function test_onceTheDaysRoomIsUsedUpOnlyAHigherBudgetOrMidnightRaisesTheCover() external solvent {
+        bytes32 id = fromBalance(action);
+        uint256 locks = lockOf(id) + lockOf(fromBalance(_stream(4, 70)));
+        _spend(3 * BUDGET - locks);
+        atCost.depositTo{value: BALANCE}(payer);
+        vm.assertEq(_coverOf(id), GAS_LOCK, "only the lock, even after a deposit");
+        _setBudget(BUDGET + 0.01 ether);
+        vm.assertEq(_coverOf(id), GAS_LOCK + 0.03 ether, "three times the increase");
+        _setBudget(BUDGET);
+        vm.warp(nextMidnight());
+        vm.assertTrue(_coverOf(id) > 2 * BUDGET, "a new day");
+    }
+
+    function _spend(uint256 amount) private {
+        sendAs(payer);
+        atCost.allow(caller, BUDGET);
+        sendAs(caller);
+        atCost.pay(payer, caller, amount);
+    }
+
+    function _coverOf(bytes32 id) private view returns (uint256 cover) {
+        (cover,) = atCost.coverOf(id);
+    }
+
     /// @dev Returns a stream that ticks hourly, and prices a day of it at a percentage of the budget.
     function _stream(uint32 lengthInDays, uint256 percent) private returns (bytes32) {
         AtCost.Terms memory terms = usualTerms();

@@ -2,41 +2,20 @@
 pragma solidity ^0.8.30;
 
 import {Deliveries} from "../../src/Deliveries.sol";
-import {CertifiedResult} from "../../src/interfaces/IResultConsumer.sol";
 import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {AtCostVaults} from "../support/AtCostVaults.sol";
+import {BusyConsumer} from "../support/BusyConsumer.sol";
 
-/// @title A consumer that uses a million gas for each result, and then makes one call of its owner's choice
-contract BusyConsumer {
-    address private target;
-    uint256 private value;
-    bytes private data;
-    bytes public response;
-
-    receive() external payable {}
-
-    function afterwards(address target_, uint256 value_, bytes calldata data_) external {
-        target = target_;
-        value = value_;
-        data = data_;
+/// @title A deliverer that is a contract, and that anyone can make send a call
+contract OpenDeliverer {
+    function deliver(Deliveries deliveries, bytes32 executionId, uint64 number, bytes calldata result) external {
+        deliveries.deliver(executionId, 0, number, result);
     }
 
-    function onResult(CertifiedResult calldata) external {
-        for (uint256 until = gasleft() - 1_000_000; gasleft() > until;) {}
-        if (target == address(0)) return;
-        bool success;
-        (success, response) = target.call{value: value}(data);
+    function forward(address target, bytes calldata data) external {
+        (bool success,) = target.call(data);
         require(success);
-    }
-
-    function supportsInterface(bytes4 id) external pure returns (bool) {
-        return id != 0xffffffff;
-    }
-
-    /// @dev The view by which released vaults recognize a renewal account.
-    function renewedUnder(bytes32, bytes32) external pure returns (uint32) {
-        return 0;
     }
 }
 
@@ -47,12 +26,15 @@ contract AtCostConsumersTest is AtCostVaults {
 
     Deliveries private deliveries;
     BusyConsumer private consumer;
+    OpenDeliverer private deliverer;
 
     function setUp() public {
         setUpAtCost();
         deliveries = Deliveries(deployed("Deliveries", abi.encode(machine)));
         consumer = new BusyConsumer();
+        deliverer = new OpenDeliverer();
         accounts.push(address(consumer));
+        accounts.push(address(deliverer));
         deliveries.setConsumer(action, 0, address(consumer), 5_000_000);
         address[] memory spenders = new address[](1);
         spenders[0] = address(deliveries);
@@ -77,12 +59,58 @@ contract AtCostConsumersTest is AtCostVaults {
     }
 
     function test_aNestedDeliveryTakesNothingFromTheDeliverer() external solvent {
-        bytes32 other = registered(one(immediate("other")));
-        deliveries.setConsumer(other, 0, address(new BusyConsumer()), 1_200_000);
-        bytes32 id = fromBalance(other);
-        resultBy(caller, id, 0);
+        bytes32 id = _otherResult();
         consumer.afterwards(address(deliveries), 0, abi.encodeCall(deliveries.deliver, (id, 0, 2, RESULT)));
         vm.assertTrue(_deliver() > 2 * LEAST_PAID, "the gas of both consumers");
+    }
+
+    function test_aContractIsPaidOnceForANestedDeliveryOfItsOwn() external solvent {
+        bytes32 id = _otherResult();
+        consumer.afterwards(address(deliverer), 0, abi.encodeCall(deliverer.deliver, (deliveries, id, 2, RESULT)));
+        uint256 paid = _deliverByContract(executions[0], 1);
+        vm.assertTrue(paid > 2 * LEAST_PAID && paid < 3 * LEAST_PAID, "the gas of both consumers, once");
+    }
+
+    function test_aContractIsPaidOnceForAResultThatItSendsDuringItsDelivery() external solvent {
+        listed[1] = address(deliverer);
+        machine.setAggregators(listed);
+        bytes32 id = fromBalance(action);
+        bytes memory certificate = certificateFor(id, 0, 0, RESULT, EVERYBODY);
+        bytes memory call = abi.encodeCall(machine.submitPhaseResult, (id, 0, 0, RESULT, certificate));
+        consumer.afterwards(address(deliverer), 0, abi.encodeCall(deliverer.forward, (address(machine), call)));
+        uint256 gasBefore = gasleft();
+        uint256 paid = _deliverByContract(executions[0], 1);
+        uint256 used = gasBefore - gasleft();
+        (uint256 toAggregators,) = payouts.sharedFunds();
+        vm.assertTrue(paid > LEAST_PAID, "the deliverer's gas");
+        // The state machine adds a transaction's intrinsic gas to a result, and this call has paid none.
+        vm.assertTrue(paid + toAggregators < (used + 50_000) * GAS_PRICE, "the gas that it used, once");
+    }
+
+    function test_aPaymentBetweenFriendsErasesNothingOfAContractsReimbursement() external solvent {
+        _payGasDuringDelivery(address(consumer), 0.01 ether);
+        vm.assertTrue(_deliverByContract(executions[0], 1) > LEAST_PAID, "the deliverer's gas");
+    }
+
+    /// @dev Foundry keeps transient storage between the calls of a test, so both deliveries share a transaction.
+    function test_whatAContractWasPaidBeforeADeliveryIsNotDeducted() external solvent {
+        _deliverByContract(_otherResult(), 2);
+        _payGasDuringDelivery(address(consumer), 0.01 ether);
+        vm.assertTrue(_deliverByContract(executions[0], 1) > LEAST_PAID, "the second delivery's gas");
+    }
+
+    /// @dev Each recipient's payments are interleaved with those to the other.
+    function test_onlyTheRecipientsOwnPaymentsSinceTheMeasurementBeganAreDeducted() external solvent {
+        vm.prank(payer);
+        atCost.allow(address(this), BUDGET);
+        atCost.payGas(payer, address(deliverer), 16_000_000, atCost.gasPaidBack());
+        uint256 paidBefore = atCost.gasPaidBack();
+        for (uint256 i = 0; i < 2; ++i) {
+            atCost.payGas(payer, address(deliverer), 2_000_000, atCost.gasPaidBack());
+            atCost.payGas(payer, address(consumer), 8_000_000, atCost.gasPaidBack());
+        }
+        uint256 paid = atCost.payGas(payer, address(deliverer), 5_000_000, paidBefore);
+        vm.assertTrue(paid > LEAST_PAID * 9 / 10 && paid < LEAST_PAID * 11 / 10, "five million gas, less two times two");
     }
 
     function test_anotherAggregatorsNestedResultTakesNothingFromTheDeliverer() external solvent {
@@ -108,10 +136,21 @@ contract AtCostConsumersTest is AtCostVaults {
         vm.assertEq(openPool().aggregators - before, expected, "the aggregators' share and margin");
     }
 
-    /// @dev A known limit: Deliveries cannot reserve its payment, so aggregators check their receipts.
+    /// @dev A known limit. Before it calls the consumer, Deliveries reaches the vault only by `staticcall`, so the vault
+    /// cannot reserve the payment. Aggregators check their receipts.
     function test_aCreatorThatWithdrawsDuringTheDeliveryDoesNotPay() external solvent {
         consumer.afterwards(address(this), 0, abi.encodeCall(this.withdrawBalance, ()));
         vm.assertEq(_deliver(), 0, "the deliverer's gas");
+    }
+
+    /// @dev The same limit, which a delay on withdrawals would therefore not remove.
+    function test_aCreatorThatEndsItsSponsorshipDuringTheDeliveryDoesNotPay() external solvent {
+        consumer.afterwards(address(this), 0, abi.encodeCall(this.endSponsorship, ()));
+        vm.assertEq(_deliver(), 0, "the deliverer's gas");
+    }
+
+    function endSponsorship() external {
+        atCost.allow(address(deliveries), 0);
     }
 
     function withdrawBalance() external {
@@ -124,6 +163,22 @@ contract AtCostConsumersTest is AtCostVaults {
         atCost.allow(address(consumer), uint96(allowance));
         bytes memory call = abi.encodeCall(atCost.payGas, (caller, recipient, 3_000_000, type(uint256).max));
         consumer.afterwards(address(atCost), 0, call);
+    }
+
+    /// @dev Returns an execution whose result waits for another busy consumer.
+    function _otherResult() private returns (bytes32 id) {
+        bytes32 other = registered(one(immediate("other")));
+        deliveries.setConsumer(other, 0, address(new BusyConsumer()), 1_200_000);
+        id = fromBalance(other);
+        resultBy(caller, id, 0);
+    }
+
+    /// @return paid The credit that the contract received.
+    function _deliverByContract(bytes32 id, uint64 number) private returns (uint256 paid) {
+        uint256 before = balanceOf(address(deliverer));
+        sendAs(caller);
+        deliverer.deliver(deliveries, id, number, RESULT);
+        return balanceOf(address(deliverer)) - before;
     }
 
     /// @return paid The ether that the first aggregator received.

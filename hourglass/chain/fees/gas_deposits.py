@@ -13,7 +13,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.streams.feed_updates import KEY_PREFIX_BYTES
 
 CONTRACT = "GasDeposits"
-GAS_DEPOSITS = Address.parse("0x990fd1a9A896152ABE0308Ce0D1d474Aab1461b9")
+GAS_DEPOSITS = Address.parse("0x490A5Ab6d7b28D0cd6494B3289686691F4b2Cb25")
 """The contract's CREATE2 address, which is the same on every chain."""
 DEPOSITS_FEATURE = "gas_deposits_5"
 """The entry in an aggregator's `features` that says that it knows this address, which is that of the fifth build."""

@@ -60,7 +60,6 @@ class Executions(Balances):
         """Lock a new execution's fees and gas, from the ether sent or from a balance."""
         terms = self.vault.terms[-1]
         initiator = self.call.sender
-        state = self.call.state
         payer = self.vault.next_payer or initiator
         self.change(next_payer=None)
         if len(self.vault.terms) == 1:
@@ -83,11 +82,21 @@ class Executions(Balances):
             gas = value_wei - fees
             running = 0
         streams = sum(phase.is_stream for phase in definition.phases)
-        is_renewal = initiator in state.renewal_accounts and self.call.origin in state.aggregators
+        is_renewal = self._is_renewal(initiator, is_from_balance)
         terms_id = len(self.vault.terms) - 1
         escrow = Escrow(payer, is_from_balance, terms_id, fees, gas, running, streams, fees, is_renewal)
         self.put("escrows", execution, escrow)
         self.log("Locked", executionId=execution, payer=payer, amount=fees + gas)
+
+    def _is_renewal(self, initiator: Address, is_sponsored: bool) -> bool:
+        """Return True for a renewal that an aggregator has sent.
+
+        No fake contract calls a renewal account, so a sponsored account's caller is always the transaction's sender.
+        """
+        account = self.call.state.renewal_accounts.get(initiator)
+        if account is None or self.call.origin not in self.call.state.aggregators:
+            return False
+        return is_sponsored or account.owner == self.call.origin or not self.call.has_code(account.owner)
 
     def check_start(
         self, payer: Address, initiator: Address, definition: WorkflowDefinition, base_fee: int
