@@ -1,7 +1,7 @@
 """Records the mined calls that repaid less than a contract had promised, and stops serving whoever keeps causing that.
 
 No read before a transaction proves its repayment. A payer can change its terms first, and the fee vaults up to release
-0.9.0 let a consumer erase the repayment of its own delivery.
+0.9.0 let a consumer erase the repayment of its own delivery. Any consumer can make its delivery revert.
 """
 
 from dataclasses import dataclass, field
@@ -34,15 +34,18 @@ class Shortfalls:
 
     def record(self, call: Call, receipt: Receipt, nonce: int, limit_wei: int | None, is_new: bool) -> None:
         """Compare a mined call's repayment with its promise. `is_new` is False after a reorg."""
-        if (promise := call.promise) is None or not receipt.succeeded or receipt.reverted:
+        if (promise := call.promise) is None:
+            return
+        if not receipt.succeeded or receipt.reverted:
+            # A lost race reverts too, so a revert is neither logged nor counted as an underpayment.
+            if promise.includes_revert:
+                self._add_loss(promise.payer, nonce, receipt.cost_wei, limit_wei)
             return
         if (paid_wei := promise.find_underpayment(receipt)) is None:
             return
-        now = loop_time()
+        payer = promise.payer
         lost_wei = receipt.cost_wei - paid_wei
-        if (payer := promise.payer) is not None:
-            self._by_payer.setdefault(payer, RollingBudget(limit_wei)).spend(nonce, lost_wei, now)
-            self._by_payer = {account: lost for account, lost in self._by_payer.items() if lost.used_wei(now)}
+        self._add_loss(payer, nonce, lost_wei, limit_wei)
         if is_new:
             self.count += 1
             self.lost_wei += lost_wei
@@ -54,6 +57,13 @@ class Shortfalls:
                 cost_wei=receipt.cost_wei,
                 paid_wei=paid_wei,
             )
+
+    def _add_loss(self, payer: Address | None, nonce: int, wei: int, limit_wei: int | None) -> None:
+        if payer is None:
+            return
+        now = loop_time()
+        self._by_payer.setdefault(payer, RollingBudget(limit_wei)).spend(nonce, wei, now)
+        self._by_payer = {account: lost for account, lost in self._by_payer.items() if lost.used_wei(now)}
 
     def require_credit(self, call: Call, limit_wei: int | None) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if the call's payer has caused too many shortfalls in 24 hours."""

@@ -92,6 +92,23 @@ def test_a_call_that_must_go_out_or_had_no_promise_is_never_held_back(call: Call
     run_simulated(main, 0)
 
 
+@pytest.mark.parametrize(("kind", "is_held"), [("delivery", True), ("report", True), ("action", False)])
+def test_deliveries_that_revert_count_against_their_payer(kind: str, is_held: bool) -> None:
+    """The third-party budget already bounds the reverts of feed updates and actions."""
+
+    async def main() -> None:
+        account = Account()
+        call = BOUNDED[kind](PAYER)
+        receipt = Receipt(TxHash(bytes(32)), BlockNumber(1), False, COST_WEI, 1, ())
+        account.shortfalls.record(call, receipt, 0, LIMIT_WEI, is_new=True)
+        assert account.would_send(call)
+        account.shortfalls.record(call, receipt, 1, LIMIT_WEI, is_new=True)
+        assert (account.would_send(call), account.shortfalls.count) == (not is_held, 0)
+        assert account.would_send(BOUNDED[kind](HONEST))
+
+    run_simulated(main, 0)
+
+
 def test_once_all_payers_have_cost_the_limit_one_underpaid_call_stops_a_payer() -> None:
     async def main() -> None:
         account, deliver = Account(), BOUNDED["delivery"]

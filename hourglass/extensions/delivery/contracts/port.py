@@ -92,7 +92,7 @@ class DeliverResult(CallContract):
     @property
     def promise(self) -> Promise | None:
         """The creator's repayment, if the sender depends on it."""
-        return None if self.cover is None else Promise(self.cover.payer)
+        return None if self.cover is None else Promise(self.cover.payer, includes_revert=True)
 
 
 class RefusalOutcome(Enum):
