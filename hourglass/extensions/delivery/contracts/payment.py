@@ -111,8 +111,12 @@ class DeliveryPayments:
         if phase is None or sender not in phase.aggregators or phase.as_of > phase.deadline + OVERDRAFT_S:
             return 0
         # Only the execution's cover reflects the vault's daily bound, which other executions' locks count against.
+        # The cover includes the execution's own gas, which pays for no delivery. Only the whole lock has a view.
         cover_wei, _ = await vault.read("coverOf", arguments.execution_id)
-        return min((await vault.account(workflow.creator)).available_to_finish, int(cover_wei))
+        return min(
+            (await vault.account(workflow.creator)).available_to_finish,
+            max(0, int(cover_wei) - escrow.amount),
+        )
 
     async def _find_workflow(self, arguments: DeliveryArguments) -> RegisteredWorkflow | None:
         if arguments.workflow_id is not None:

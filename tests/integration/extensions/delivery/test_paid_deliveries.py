@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from support.chain.at_cost_vault import ETHER, AtCost
@@ -13,8 +14,9 @@ from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import ExecuteWorkflow, Receipt
 from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import MARGIN_GAS
-from hourglass.chain.fees.vault import Allowance, FeeVault
+from hourglass.chain.fees.vault import Allowance, Escrow, FeeVault
 from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.rolling_budget import RollingBudget
@@ -251,6 +253,20 @@ async def test_a_delivery_is_paid_although_another_service_has_spent_the_budget(
     assert receipt.is_reimbursed_at_cost
     account = await fees.vault.account(world.admin.address)
     assert account.spent_today >= account.budget + receipt.credited_wei > account.budget
+
+
+async def test_an_executions_own_lock_does_not_count_as_an_overdraft_for_its_delivery() -> None:
+    """The account has reached the vault's daily bound, so the execution's cover is only its lock."""
+    creator = Address(b"\x01" * 20)
+    vault = AsyncMock(has_overdraft=True)
+    vault.escrow.return_value = Escrow(creator, None, 1, MILLI_ETHER)
+    vault.account.return_value = PayerAccount(ETHER, ETHER, ETHER, 0)
+    chain = AsyncMock()
+    chain.phase.return_value = Mock(aggregators=[THIRD_PARTY.address], as_of=0, deadline=0)
+    for debitable in (0, 7):
+        vault.read.return_value = MILLI_ETHER + debitable, 1
+        arguments = vault, Mock(creator=creator), Mock(), Mock(), THIRD_PARTY.address
+        assert await payment.DeliveryPayments(chain)._read_overdraft(*arguments) == debitable
 
 
 @pytest.mark.parametrize("case", ["a backlog", "a third party's execution", "an empty balance", "0.8.0"])
