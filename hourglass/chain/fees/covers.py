@@ -87,6 +87,8 @@ def describe_shortfall(cover: PayableGas, gas: int, gas_price_wei: int) -> str:
         return (
             f"The transaction costs about {ETHER.format_amount(gas * gas_price_wei)} at {format_gwei(gas_price_wei)}, "
             f"but the execution's lock and its payer's balance and budget cover {ETHER.format_amount(cover.amount)}. "
-            "The aggregator waits for cheaper gas, or for a top-up if a balance pays for the execution."
+            "The aggregator waits for cheaper gas. If a balance pays for the execution, a top-up helps only if that "
+            "balance is low. Once today's costs and locks reach three daily budgets, the transaction needs a higher "
+            "budget, or waits for midnight UTC."
         )
     return ""

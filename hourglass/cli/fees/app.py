@@ -46,17 +46,12 @@ from hourglass.operations.pay.bills import ExecutionBill
 from hourglass.operations.pay.claims import collect, refund_stream
 from hourglass.operations.pay.credit import (
     allow_spender,
-    collect_schedule_refund,
     deposit_to_balance,
-    find_balance_in_use,
     find_reachable_vaults,
-    find_schedule_refunds,
-    read_credits,
-    withdraw_credit,
 )
 from hourglass.operations.pay.earnings import PendingShare, find_pending_shares, pay_if_overdue
+from hourglass.operations.pay.withdrawal import Withdrawal
 from hourglass.operations.project.settings import find_project
-from hourglass.operations.schedules.managing import release_refunds, withdraw_refund
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 
@@ -317,8 +312,9 @@ async def withdraw(
     """Withdraw all of the account's credit from the fee vault, and from every vault that it replaced.
 
     That includes the balance that pays for the account's schedules and deliveries. If a vault was replaced and the
-    account has an active schedule, that balance stays, unless --vault names its vault. Refunds that the account's
-    schedules have in a replaced vault go back into their deposits.
+    account has an active schedule, that balance stays, unless --vault names its vault. So does a balance in a replaced
+    vault while executions run there. A balance that is prepared in the next vault goes with the current one. Refunds
+    that the account's schedules have in a replaced vault go back into their deposits.
 
     The command also sends the refunds that are due, collects those of ended schedules, and lists those that are still
     to come.
@@ -326,48 +322,21 @@ async def withdraw(
     Exits with 1 if there was nothing to withdraw.
     """
     receiver = parse_address_argument(to) if to else None
-    selected_tokens = (
-        None if token is None else (None if token == NO_TOKEN else parse_address_argument(token),)
-    )
+    tokens = None if token is None else (None if token == NO_TOKEN else parse_address_argument(token),)
     payer = await context.payer()
     with show_progress("Finding the credit"):
         vaults = ([] if vault else await find_reachable_vaults(payer)) or [
             await find_vault(payer.chain, vault)
         ]
-        current = await FeeVault.find(payer.chain)
-        replaced = [found for found in vaults if current is None or found.address != current.address]
-        in_use = [found for found in vaults if found not in replaced]
-        # Whoever collects from a replaced vault does not expect a service to stop.
-        if vault is None and replaced and (kept := await find_balance_in_use(payer)) is not None:
-            vaults = replaced
-            print_note(
-                "The balance in the current vault stays, because the account has an active schedule. To withdraw it "
-                f"too, run `hourglass fees withdraw --vault {kept.address}`."
-            )
-    ended, pending = await release_refunds(payer, [*replaced, *in_use])
-    refunds = await find_schedule_refunds(payer.chain, payer.network.chain, replaced, payer.address)
-    rows = []
-    for found in vaults:
-        amounts = await withdraw_credit(payer, found, selected_tokens or await found.tokens(), receiver)
-        rows += [{"withdrawn": amount, "to": str(receiver or payer.address)} for amount in amounts]
-        if amounts and found not in replaced and await found.budget(payer.address):
-            print_warning(
-                "The schedules and deliveries that the balance pays for stop until the next `fees deposit`."
-            )
-    for credit in refunds:
-        if selected_tokens is None or credit.token in selected_tokens:
-            await collect_schedule_refund(payer, credit)
-            rows.append({"withdrawn": credit.amount, "to": str(credit.account)})
-    for credit in await read_credits(in_use, *ended):
-        if selected_tokens is None or credit.token in selected_tokens:
-            await withdraw_refund(payer, credit)
-            rows.append({"withdrawn": credit.amount, "to": str(payer.address)})
-    for lock in pending:
+    withdrawal = Withdrawal(payer, receiver, tokens, is_named=vault is not None)
+    outcome = await withdrawal.run(vaults)
+    for lock in outcome.pending:
         print_warning(lock.describe())
-    if pending:
+    if outcome.pending:
         print_note("→ Run this command again then, to collect the refunds.")
-    if not rows:
-        print_note(f"{payer.address} has no credit in {' or '.join(str(found.address) for found in vaults)}.")
+    if not outcome.payouts and outcome.emptied:
+        print_note(f"{payer.address} has no credit in {' or '.join(map(str, outcome.emptied))}.")
+    rows = [{"withdrawn": amount, "to": str(recipient)} for amount, recipient in outcome.payouts]
     context.print_rows("Paid out", rows)
     raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 

@@ -22,11 +22,11 @@ from hourglass.operations.gas_deposits import (
     find_own_deposits,
     warn_about_unfunded_relayers,
 )
+from hourglass.operations.gas_move import move_gas_deposit
 from hourglass.operations.gas_sponsoring import (
     CoverOptions,
     cover_target,
     deposit_gas,
-    move_gas_deposit,
     set_gas_terms,
     withdraw_gas,
 )

@@ -23,7 +23,8 @@ from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.prices import describe_stream_rate
 from hourglass.operations.pay.credit import find_schedule_refunds, find_vaults, read_credits
 from hourglass.operations.pay.earnings import find_pending_shares, read_paid_wei, read_withheld_wei
-from hourglass.operations.pay.next_vault import find_next_vault, find_successor
+from hourglass.operations.pay.next_vault import find_successor
+from hourglass.operations.pay.prepared_vault import find_vault_switch
 from hourglass.workflow.identifiers import Address, BlockNumber, format_addresses
 
 BPS_PER_PERCENT = 100
@@ -68,7 +69,7 @@ async def show(
                 fields |= await _earnings_fields(fee_vault, account, first)
             if vault is None:
                 fields |= await _replaced_fields(fee_vault, config, account)
-                fields |= await _successor_fields(chain, account)
+                fields |= await _successor_fields(chain, config, account)
         except ChainError as error:
             print_warning(
                 f"Locks, earnings and replaced vaults may be missing, because a search failed. {error}"
@@ -165,23 +166,24 @@ async def _replaced_fields(current: FeeVault, config: ChainConfig, account: Addr
         for vault in replaced
         if isinstance(vault, AtCostVault) and (wei := await vault.locked(account, first))
     ]
+    if locks:
+        print_note(
+            "A balance there pays if an execution's gas exceeds its lock, so withdraw it once none runs."
+        )
     return fields | ({"locked in replaced vaults": ", ".join(locks)} if locks else {})
 
 
-async def _successor_fields(chain: EvmChain, account: Address) -> dict[str, str]:
+async def _successor_fields(chain: EvmChain, config: ChainConfig, account: Address) -> dict[str, str]:
     """Return the balance that the account has prepared in this release's vault, which the AVS does not use yet."""
     if (successor := await find_successor(chain)) is None:
         return {}
-    standing = await successor.account(account)
-    is_next = await find_next_vault(chain) is not None
-    if is_next and not standing.budget:
-        print_warning(
-            f"The AVS is about to switch to the fee vault {successor.address}, in which {account} has no budget. To "
-            "keep its services running, run `hourglass release publish` in each project before the switch."
-        )
-    elif standing.balance and not is_next:
+    balance = (await successor.account(account)).balance
+    if (switch := await find_vault_switch(chain, config, account)) is not None:
+        report = print_warning if switch.list_differences() else print_note
+        report(f"{switch.describe()} {switch.advice}")
+    elif balance:
         withdraw = f"hourglass fees withdraw --vault {successor.address}"
         print_note(f"→ No switch is scheduled. To get the ether back, run `{withdraw}`.")
-    if not (is_next or standing.balance):
+    else:
         return {}
-    return {"credit in the next vault": f"{ETHER.format_amount(standing.balance)} in {successor.address}"}
+    return {"credit in the next vault": f"{ETHER.format_amount(balance)} in {successor.address}"}

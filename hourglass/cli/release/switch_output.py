@@ -97,8 +97,8 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
 
 def _exposure_fields(exposure: Exposure) -> dict[str, str | bool]:
     return {
-        "balance": str(exposure.balance),
-        "per day": str(exposure.per_day),
+        "balance": str(exposure.total_balance),
+        "per day": str(exposure.total_per_day),
         "is capped": exposure.is_capped,
     }
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits
+from hourglass.chain.fees.vault_switch import VaultSwitch
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.services.health import EventAccount, ServiceEffect, ServiceFunds
@@ -227,6 +228,8 @@ class ServiceFacts:
     unread: tuple[str, ...] = ()
     is_budget_exposed: bool = False
     """True if the account has other services, and a fee vault in which they can leave this one no budget."""
+    vault_switch: VaultSwitch | None = None
+    """The pending switch of fee vaults, if there is one."""
 
 
 def find_permanent_errors(reports: Iterable[Progress], run: Run) -> set[PhaseIndex]:

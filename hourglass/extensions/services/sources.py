@@ -6,6 +6,7 @@ from typing import Any
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.authorization import Accounts
+from hourglass.chain.fees.vault_switch import VaultSwitch
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.chain.reading.scan_cache import narrow_range_of
 from hourglass.chain.tables.acceptance import TableCheck
@@ -59,6 +60,8 @@ class ServiceSources:
         Callable[[RegisteredWorkflow, Sequence[Suspect]], Awaitable[Sequence[ReleaseFault]]] | None
     ) = None
     """An aggregator has none, because anybody can register a definition whose analysis takes seconds."""
+    find_vault_switch: Callable[[Address], Awaitable[VaultSwitch | None]] | None = None
+    """Compares an account's standing in the fee vault with that in the next one, if a switch is pending."""
 
     async def list_every_schedule(self) -> Sequence[ScheduleOverview]:
         """Return the network's schedules, also the event schedules that have ended. Raises ChainError."""

@@ -141,7 +141,11 @@ def _describe_funds(funds: ServiceFunds, now: int) -> str:
     shared = " (shared by the account's services)" if funds.is_shared else ""
     duration = _describe_duration(funds.lasts_until, now, funds.is_too_early)
     is_left = funds.kind == "earlier vault"
-    remedy = f". To get it back, run `hourglass fees withdraw --vault {funds.address}`" if is_left else ""
+    remedy = (
+        f". Once no execution runs there, run `hourglass fees withdraw --vault {funds.address}`"
+        if is_left
+        else ""
+    )
     return f"{format_ether(funds.wei)} {place} on chain {funds.chain_id}{shared}{duration}{remedy}"
 
 

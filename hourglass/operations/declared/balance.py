@@ -18,6 +18,7 @@ from hourglass.operations.declared.plan import BalanceTerms, Plan, Step
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import send_terms, send_to_deposits
 from hourglass.operations.pay.next_vault import is_latest_vault
+from hourglass.operations.pay.prepared_vault import copy_budget
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.review.exposure import Exposure
@@ -93,6 +94,7 @@ class Part:
         if isinstance(contract, AtCostVault):
             if limit is not None:
                 await payer.send(contract.build_set_part_call(self.keys, own, limit, wei))
+                await copy_budget(payer, contract, limit, self.keys, own)
             elif wei:
                 await payer.send(contract.build_deposit_call(wei, payer.address), "Depositing")
             return
@@ -209,8 +211,11 @@ class BalancePlanner:
         own, per_day = self._choose_budget(part, review.forecast.advised_budget, is_new)
         if wei or per_day != part.limit or not part.is_recorded(own):
             plan.steps.insert(self._first_step, self._payment_step(wei, own, per_day, part.limit, adds))
-        plan.balance = BalanceTerms(self.budget.deposit, own, per_day, bool(self._spenders))
-        plan.exposure = Exposure(part.balance + wei, per_day, await is_latest_vault(self.vault))
+        plan.balance = BalanceTerms(
+            self.budget.deposit, own, per_day, part.balance + wei, bool(self._spenders)
+        )
+        is_capped = await is_latest_vault(self.vault)
+        plan.exposure = Exposure(part.balance + wei, per_day, is_capped)
         if self._spenders:
             labels = "; ".join(label for label, _ in self._spenders)
             text = f"Let the balance pay, within its budget, for {labels}."
@@ -219,7 +224,9 @@ class BalancePlanner:
         if pays_executions:
             others_wei = await self._read_other_spending(review) if part.limit or not per_day else 0
             forecast = replace(review.forecast, event_limits=tuple(plan.event_limits), others_day=others_wei)
-            plan.funding = replace(review, forecast=forecast, balance=part.balance + wei, budget=per_day)
+            plan.funding = replace(
+                review, forecast=forecast, balance=part.balance + wei, budget=per_day, is_capped=is_capped
+            )
 
     def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
         """Return the project's part, and the account's budget, which other projects may need and is never lowered."""

@@ -41,8 +41,8 @@ from hourglass.operations.gas_deposits import (
     send_to_deposits,
     warn_about_unfunded_relayers,
 )
+from hourglass.operations.gas_move import move_gas_deposit
 from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, is_replaced, set_reserve
-from hourglass.operations.gas_sponsoring import move_gas_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.forecast import ActionCosts
@@ -169,54 +169,73 @@ async def plan_gas(
     declares none. With `has_delivered`, the project counts as paid without a record, which earlier builds lack.
     """
     payer = site.target
-    chain_id = site.target.chain.chain_id
-    command = f"hourglass gas limit ETHER --chain {chain_id}"
     deposits = await choose_deposits(payer.network, payer.chain, payer.address)
     account = await deposits.account(payer.address)
     part = await Part.read(site, deposits, workflows)
     plan.warn(*await check_served(payer.network, deposits, payer.address))
     targets = {*await deposits.targets(payer.address)}
     own = await _find_own(payer.chain, targets, covered, workflows)
-    deliveries = {payer.chain.state_machine}
     is_shared = bool(part.others or targets - own)
-    # All projects' results use one contract. Its cover shows a payment only if some of the limit has no record.
-    has_paid = part.own or has_delivered or (own if part.limit > part.others else own - deliveries)
+    has_paid = has_delivered or _shows_payment(part, own)
     is_new = not account.has_terms or bool(workflows and is_shared and not has_paid)
-    default = max(advised_per_day, budget.deposit // DEFAULT_DEPOSIT_DAYS) if is_new else part.own
-    declared = default if budget.per_day is None else budget.per_day
-    per_day, limit = part.choose(declared, is_new)
-    if is_stopped := account.has_terms and not part.limit and bool(part.own or is_shared):
-        per_day = max(part.own, declared)
-        limit = 0
-        problem = f"The gas deposit on chain {chain_id} has a daily limit of 0, so it pays for nothing."
-        plan.warn(f"{problem} To continue, run `{command}`.")
-    elif budget.per_day is None and not is_new:
-        limit = account.per_day
-    elif may_lower_limit and not (is_shared or is_new):
-        per_day = limit = declared
-    elif limit > part.others + declared and not is_new:
-        plan.notes.append(part.explain_kept(declared, "limit", command))
+    project = _ProjectShare(part, account, is_shared, is_new)
+    per_day, limit = project.choose_limits(plan, budget, may_lower_limit, advised_per_day)
     planner = _GasPlanner(plan, site, budget.model_copy(update={"per_day": limit}), deposits, account, is_new)
-    first_step = len(plan.steps)
-    planner.plan_payment(workflows, part, per_day)
-    await planner.plan_terms()
-    funding_steps = len(plan.steps) - first_step
-    updates_per_day = 0
-    for contract in covered:
-        interval_s = await planner.plan_cover(contract)
-        wanted = sum(DAY_S // age_s for age_s in contract.heartbeats_s)
-        updates_per_day += min(wanted, DAY_S // max(interval_s, 1))
-        await planner.note_replaced("feed", contract.replaces)
-    if is_new and account.has_terms and not deposits.is_shareable:
-        # An earlier build records no part, so only the cover keeps a run after an interruption from paying again.
-        plan.steps += [plan.steps.pop(first_step) for _ in range(funding_steps)]
+    updates_per_day = await planner.plan_funding_and_covers(workflows, part, per_day, covered)
     funded = await planner.plan_reserves(covered, targets, own)
-    await planner.note_low_limits(0 if is_stopped else updates_per_day)
+    await planner.note_low_limits(0 if project.is_stopped else updates_per_day)
     costs = ActionCosts.combine(target.actions for target in covered if target.actions)
     if costs is not None and site.destination_id is not None:
         await planner.note_actions(costs, funded.deposit)
-    await planner.plan_move(workflows, per_day)
+    await planner.plan_move(workflows, part.keys, per_day)
     return funded
+
+
+def _shows_payment(part: Part, own_targets: set[Address]) -> bool:
+    """Return True if the project's record or one of its covers shows that its deposit was paid."""
+    # All projects' results use one contract. Its cover shows a payment only if some of the limit has no record.
+    deliveries = {part.site.target.chain.state_machine}
+    return bool(part.own or (own_targets if part.limit > part.others else own_targets - deliveries))
+
+
+@dataclass(frozen=True, slots=True)
+class _ProjectShare:
+    """A project's place in a deposit that other projects may share."""
+
+    part: Part
+    account: GasAccount
+    is_shared: bool
+    is_new: bool
+    """True if the project has yet to pay its deposit."""
+
+    @property
+    def is_stopped(self) -> bool:
+        """True if the sponsor has set the limit to 0, which no publication undoes."""
+        return self.account.has_terms and not self.part.limit and bool(self.part.own or self.is_shared)
+
+    def choose_limits(
+        self, plan: Plan, budget: GasBudget, may_lower_limit: bool, advised_per_day: int
+    ) -> tuple[int, int]:
+        """Return the project's part and the deposit's daily limit, and note why a limit is not the declared one."""
+        part = self.part
+        chain_id = part.site.target.chain.chain_id
+        command = f"hourglass gas limit ETHER --chain {chain_id}"
+        default = max(advised_per_day, budget.deposit // DEFAULT_DEPOSIT_DAYS) if self.is_new else part.own
+        declared = default if budget.per_day is None else budget.per_day
+        if self.is_stopped:
+            problem = f"The gas deposit on chain {chain_id} has a daily limit of 0, so it pays for nothing."
+            plan.warn(f"{problem} To continue, run `{command}`.")
+            return max(part.own, declared), 0
+        per_day, limit = part.choose(declared, self.is_new)
+        if self.is_new:
+            return per_day, limit
+        if budget.per_day is None:
+            return per_day, self.account.per_day
+        if may_lower_limit and not self.is_shared:
+            return declared, declared
+        if limit > part.others + declared:
+            plan.notes.append(part.explain_kept(declared, "limit", command))
+        return per_day, limit
 
 
 async def _find_own(
@@ -269,6 +288,26 @@ class _GasPlanner:
         """
         paid_wei = 0 if account.has_terms else account.balance
         return max(0, self.budget.deposit - paid_wei) if self.is_new else 0
+
+    async def plan_funding_and_covers(
+        self, workflows: Sequence[str], part: Part, per_day: int, covered: Sequence[Covered]
+    ) -> int:
+        """Plan the payment, the terms and the covers. Return the heartbeats that the deposit pays for in a day."""
+        steps = self.plan.steps
+        first_step = len(steps)
+        self.plan_payment(workflows, part, per_day)
+        await self.plan_terms()
+        funding_steps = len(steps) - first_step
+        updates_per_day = 0
+        for contract in covered:
+            interval_s = await self.plan_cover(contract)
+            wanted = sum(DAY_S // age_s for age_s in contract.heartbeats_s)
+            updates_per_day += min(wanted, DAY_S // max(interval_s, 1))
+            await self.note_replaced("feed", contract.replaces)
+        if self.is_new and self.account.has_terms and not self.deposits.is_shareable:
+            # An earlier build records no part, so only the cover keeps a run after an interruption from paying again.
+            steps += [steps.pop(first_step) for _ in range(funding_steps)]
+        return updates_per_day
 
     def plan_payment(self, workflows: Sequence[str], part: Part, per_day: int) -> None:
         """Plan the payment, together with the record of the project's part."""
@@ -464,7 +503,7 @@ class _GasPlanner:
             Step(self._chain_id, text, lambda: send(target(), reserve, by_hand), is_optional=is_growth)
         )
 
-    async def plan_move(self, workflows: Sequence[str], per_day: int) -> None:
+    async def plan_move(self, workflows: Sequence[str], keys: Sequence[bytes], per_day: int) -> None:
         """Move the deposit to this release's contract as the chain's last step, or name what earlier ones hold."""
         payer = self.site.target
         chain_id = self._chain_id
@@ -474,7 +513,7 @@ class _GasPlanner:
             return self.site.source.chain
 
         async def move() -> None:
-            await move_gas_deposit(payer, connect_source)
+            await move_gas_deposit(payer, connect_source, keys)
             moved = await Part.read(self.site, GasDeposits(payer.chain, await payer.chain.head()), workflows)
             await moved.write(per_day)
 
@@ -487,7 +526,7 @@ class _GasPlanner:
                     )
         elif await all_serve_new_deposit(payer.network):
             text = "Move the gas deposit, with its limits, reserves and covered contracts, to this release's contract."
-            self.plan.steps.append(Step(chain_id, text, move, is_optional=True))
+            self.plan.gas_moves.append(Step(chain_id, text, move, is_optional=True))
         else:
             self.plan.warn(
                 f"The gas deposit on chain {chain_id} is in an earlier release's contract, and `hourglass doctor` "

@@ -79,6 +79,7 @@ class BalanceTerms:
     """The project's part of the daily budget."""
     limit: int
     """The account's daily budget."""
+    balance: int
     adds_spenders: bool = False
 
 
@@ -96,6 +97,8 @@ class Plan:
     """The missing steps in order, and what exists. Applying a step records its outcome here."""
 
     steps: list[Step] = field(default_factory=list)
+    gas_moves: list[Step] = field(default_factory=list)
+    """The moves of gas deposits to this release's contract, which follow all other steps."""
     notes: list[Line] = field(default_factory=list)
     """The differences from the declarations that no step resolves."""
     pending_proposals: list[str] = field(default_factory=list)

@@ -233,6 +233,7 @@ class Declarations:
             names = [*(definition.name for definition in self.definitions), *self.removed]
             await plan_vault_move(plan, payer, names)
             await note_replaced_vaults(plan, payer)
+            plan.steps += plan.gas_moves
             yield plan, feeds, sites
 
     def _destinations(self, project: ProjectConfig, feeds: Sequence[DeclaredFeed]) -> list[int]:

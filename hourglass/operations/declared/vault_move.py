@@ -1,24 +1,28 @@
 """Plans a payer's move to the fee vault that the AVS is about to use, and names what replaced vaults still hold.
 
 Only a payer can move its balance. If it pays and sponsors in the next vault before the switch, it misses no start.
+Every publication compares the two vaults again.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import CONTRACT, AtCostVault
 from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.fees.vault_switch import SPONSORED, VaultSwitch
 from hourglass.errors import ChainError
 from hourglass.operations.declared.balance import Part
-from hourglass.operations.declared.plan import BalanceTerms, Plan, Step
+from hourglass.operations.declared.plan import Plan, Step
 from hourglass.operations.feeds.site import DeploymentSite
-from hourglass.operations.pay.next_vault import find_next_vault
+from hourglass.operations.pay.next_vault import find_next_vault, find_successor
+from hourglass.operations.pay.prepared_vault import read_vault_switch
 from hourglass.operations.payer import Payer
-from hourglass.operations.schedules.sponsoring import lacks_allowance, sponsor
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+from hourglass.operations.review.exposure import Exposure
+from hourglass.operations.schedules.sponsoring import sponsor
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, format_addresses
 
 
 async def note_replaced_vaults(plan: Plan, payer: Payer) -> None:
@@ -32,31 +36,32 @@ async def note_replaced_vaults(plan: Plan, payer: Payer) -> None:
         wei = await chain.view_or_none(
             load_contract(CONTRACT), address, "creditOf", ZERO_ADDRESS, payer.address
         )
-        is_running = vault is not None and bool((await vault.account(payer.address)).running)
         command = f"`hourglass fees withdraw --vault {address}`"
-        if wei:
+        held = f"The replaced fee vault still holds {ETHER.format_amount(wei or 0)} of {payer.address}"
+        if vault is not None and (await vault.account(payer.address)).running:
             plan.warn(
-                f"The replaced fee vault still holds {ETHER.format_amount(wei)} of {payer.address}, which the AVS's "
-                f"owner can still reach. To get it back, run {command}."
+                f"{held}, and the locks of executions that still run there. That balance pays if their gas exceeds "
+                f"their locks. Once they have ended, run {command}."
             )
-        if is_running:
-            plan.warn(
-                f"Executions of {payer.address} still run in the replaced fee vault, and their unused locks return "
-                f"there. Once they have ended, run {command}."
-            )
+        elif wei:
+            plan.warn(f"{held}, which the AVS's owner can still reach. To get it back, run {command}.")
 
 
 async def plan_vault_move(plan: Plan, payer: Payer, workflows: Sequence[str]) -> None:
-    """Add the steps that prepare the payer's balance in the next vault, if a switch is coming. Raises ChainError."""
+    """Add the steps that make the next vault match the current one, if a switch is coming. Raises ChainError."""
+    chain = payer.chain
     try:
-        successor = await find_next_vault(payer.chain)
+        successor = await find_successor(chain)
+        is_pending = successor is not None and await find_next_vault(chain) is not None
     except ChainError as error:
         plan.warn(
             f"The AVS may be about to replace its fee vault, but the search for that failed. {error.detail}"
         )
         return
-    if successor is not None and (current := await AtCostVault.current(payer.chain)) is not None:
-        await _VaultMove(plan, payer, current, successor, workflows).add_steps()
+    if successor is None or (current := await AtCostVault.current(chain)) is None:
+        return
+    move = _VaultMove(plan, payer, current, successor, workflows)
+    await (move.add_steps() if is_pending else move.note_unused())
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,92 +72,143 @@ class _VaultMove:
     successor: AtCostVault
     workflows: Sequence[str]
 
+    async def note_unused(self) -> None:
+        """Name the ether that was prepared for a switch that has been cancelled."""
+        account = await self.successor.account(self.payer.address)
+        if account.balance:
+            address = self.successor.address
+            self.plan.warn(
+                f"The fee vault {address} holds {ETHER.format_amount(account.balance)} of {self.payer.address}, but no "
+                f"switch to it is scheduled. To get it back, run `hourglass fees withdraw --vault {address}`."
+            )
+            await self._add_exposure(account.balance, account.budget)
+
     async def add_steps(self) -> None:
-        plan = self.plan
-        payer = self.payer
-        address = self.successor.address
-        old = await self._read_part(self.current)
-        new = await self._read_part(self.successor)
-        terms = plan.balance or BalanceTerms(0, old.own, old.limit)
-        if not terms.limit:
-            return  # The balance pays for nothing, and a move must not undo a stop.
-        wei = self._count_unpaid(terms, old, new)
-        limit = max(new.limit, terms.limit, new.others + terms.own)
-        spare_wei = await payer.chain.balance(payer.address) - plan.deposits().get(payer.chain.chain_id, 0)
-        if wei > spare_wei:
-            # A lack of ether for the move must not hold up a release.
-            plan.warn(
-                f"The AVS is about to switch to the fee vault {address}, and your services stop then unless you pay "
-                f"{ETHER.format_amount(wei)} into it. Add ether to {payer.address}, and run this command again."
-            )
+        """Plan the restrictions, the payment and then the grants. A sponsorship shows that the deposit was paid."""
+        switch = self._with_plan(await self._read_switch())
+        self._plan_restrictions(switch)
+        if switch.current.is_paying:
+            await self._plan_preparation(switch)
             return
+        restricted = replace(switch.prepared, budget=min(switch.prepared.budget, switch.current.budget))
+        stopped = replace(switch, prepared=restricted)
+        if stopped.list_differences():
+            self.plan.warn(f"{stopped.describe()} {stopped.advice}")
+        await self._add_exposure(restricted.balance, restricted.budget)
 
-        async def pay() -> None:
-            # The plan did not see a payment that an interrupted run left pending.
-            await payer.sender.finish_previous_run()
-            part = await self._read_part(self.successor)
-            await part.write(
-                terms.own, max(limit, part.limit), min(wei, self._count_unpaid(terms, old, part))
-            )
-
-        if wei or limit != new.limit or not new.is_recorded(terms.own):
-            text = (
-                f"Pay {ETHER.format_amount(wei)} into the fee vault {address}, to which the AVS is about to switch, "
-                f"and let that balance pay {ETHER.format_amount(limit)} a day."
-            )
-            plan.steps.append(Step(payer.chain.chain_id, text, pay, wei, is_optional=True))
-        if terms.adds_spenders or await self._find_missing_spenders():
-            text = (
-                f"Let the contracts that may spend your balance also spend that in the fee vault {address}."
-            )
-            plan.steps.append(Step(payer.chain.chain_id, text, self._copy_spenders, is_optional=True))
-        plan.notes.append(
-            f"The AVS is about to switch to the fee vault {address}. Your present balance pays until then. Afterwards, "
-            f"run `hourglass fees withdraw --vault {self.current.address}`."
+    async def _read_switch(self) -> VaultSwitch:
+        return await read_vault_switch(
+            self.current, self.successor, self.payer.network.chain, self.payer.address
         )
-
-    @staticmethod
-    def _count_unpaid(terms: BalanceTerms, old: Part, new: Part) -> int:
-        """Return the project's deposit unless its part records the payment. Without a deposit, match the balance."""
-        if not terms.deposit:
-            return 0 if new.limit else max(0, old.balance - new.balance)
-        if new.own or (new.limit and not terms.own):
-            return 0
-        return max(0, terms.deposit - (0 if new.others else new.balance))
 
     async def _read_part(self, vault: AtCostVault) -> Part:
         return await Part.read(DeploymentSite(self.payer, self.payer), vault, self.workflows)
 
-    async def _find_missing_spenders(self) -> dict[Address, int | None]:
-        """Return the spenders for which the payer has made no choice in the next vault.
+    def _with_plan(self, switch: VaultSwitch) -> VaultSwitch:
+        """Return the switch as it will be after the plan's earlier steps, and with the project's own starts."""
+        plan = self.plan
+        if (terms := plan.balance) is not None:
+            switch = replace(
+                switch, current=replace(switch.current, balance=terms.balance, budget=terms.limit)
+            )
+        if plan.funding is not None:
+            switch = replace(switch, start_wei=max(switch.start_wei, plan.funding.forecast.least_balance))
+        return switch
 
-        Each has its daily limit, or None if it is sponsored. The account's other services are among them, so that one
-        publication keeps them all running.
-        """
-        owner = self.payer.address
-        vault = self.current
-        chain = self.payer.chain
-        first = await chain.start_block()
-        last = (await chain.head()).number
-        events = [
-            event for name in vault.SPENDER_EVENTS async for event in vault.events(name, first, last, owner)
-        ]
-        deliveries = self.payer.network.chain.deliveries
-        missing: dict[Address, int | None] = {}
-        for spender in dict.fromkeys(event["spender"] for event in events):
-            allowance = await vault.allowance(owner, spender)
-            per_day = None if await vault.sponsors(owner, spender) else allowance.per_day if allowance else 0
-            # A limit of zero for deliveries keeps a publication from sponsoring them.
-            is_needed = per_day != 0 or (deliveries is not None and spender == Address.parse(deliveries))
-            if is_needed and await lacks_allowance(self.successor, owner, spender):
-                missing[spender] = per_day
-        return missing
+    def _plan_restrictions(self, switch: VaultSwitch) -> None:
+        """Keep the switch from undoing a stop, a lower budget or a revocation. That needs no consent."""
+        vault = f"the fee vault {self.successor.address}"
+        budget = switch.current.budget
 
-    async def _copy_spenders(self) -> None:
-        missing = await self._find_missing_spenders()
-        await sponsor(
-            self.payer, self.successor, [spender for spender in missing if missing[spender] is None]
+        async def lower_budget() -> None:
+            if await self.successor.budget(self.payer.address) > budget:
+                await self.payer.send(self.successor.build_set_budget_call(budget))
+
+        async def restrict() -> None:
+            await self._set_limits((await self._read_switch()).restrictions)
+
+        chain_id = self.payer.chain.chain_id
+        if switch.restrictions:
+            text = f"Limit {format_addresses(switch.restrictions)} in {vault} as in the current vault."
+            self.plan.steps.append(Step(chain_id, text, restrict, is_routine=True))
+        if switch.prepared.budget > budget:
+            text = f"Lower the daily budget in {vault} to the current vault's {ETHER.format_amount(budget)}."
+            self.plan.steps.append(Step(chain_id, text, lower_budget, is_routine=True))
+
+    async def _plan_preparation(self, switch: VaultSwitch) -> None:
+        plan = self.plan
+        payer = self.payer
+        address = self.successor.address
+        part = await self._read_part(self.successor)
+        wei = self._count_unpaid(switch, part)
+        spare_wei = await payer.chain.balance(payer.address) - plan.deposits().get(payer.chain.chain_id, 0)
+        if wei > spare_wei:
+            # A lack of ether for the move must not hold up a release.
+            plan.warn(
+                f"The AVS is about to switch to the fee vault {address}, and your services may stop then unless you "
+                f"pay {ETHER.format_amount(wei)} into it. Add ether to {payer.address}, and run this command again."
+            )
+            await self._add_exposure(part.balance, min(part.limit, switch.current.budget))
+            return
+        self._plan_payment(switch, part, wei)
+        if switch.grants or (plan.balance is not None and plan.balance.adds_spenders):
+            text = (
+                f"Let the contracts that may spend your balance also spend that in the fee vault {address}."
+            )
+            plan.steps.append(Step(payer.chain.chain_id, text, self._grant, is_optional=True))
+        await self._add_exposure(part.balance + wei, switch.current.budget)
+        plan.notes.append(
+            f"The AVS is about to switch to the fee vault {address}. Your present balance pays until then. Once its "
+            f"last execution has ended, run `hourglass fees withdraw --vault {self.current.address}`, and top up the "
+            "new balance with `hourglass fees deposit`."
         )
-        for spender, per_day in missing.items():
-            if per_day is not None:
-                await self.payer.send(self.successor.build_allow_call(spender, per_day))
+
+    def _count_unpaid(self, switch: VaultSwitch, part: Part) -> int:
+        deposit = 0 if self.plan.balance is None else self.plan.balance.deposit
+        latest = replace(switch, prepared=replace(switch.prepared, balance=part.balance))
+        # A project without a part cannot record its payment, so only the balance can show it.
+        return latest.count_unpaid(deposit, part.own, 0 if deposit and not self._own_part else part.others)
+
+    @property
+    def _own_part(self) -> int:
+        """The project's part of the budget. A project that declares no deposit records none."""
+        return 0 if self.plan.balance is None else self.plan.balance.own
+
+    def _plan_payment(self, switch: VaultSwitch, part: Part, wei: int) -> None:
+        payer = self.payer
+        budget = switch.current.budget
+        own = self._own_part or part.own
+
+        async def pay() -> None:
+            # The plan did not see a payment that an interrupted run left pending.
+            await payer.sender.finish_previous_run()
+            latest = await self._read_part(self.successor)
+            unpaid_wei = min(wei, self._count_unpaid(switch, latest))
+            is_set = latest.limit == budget and latest.is_recorded(own)
+            await latest.write(own, None if is_set else budget, unpaid_wei)
+
+        if wei or part.limit < budget or not part.is_recorded(own):
+            limit = f", and let that balance pay {ETHER.format_amount(budget)} a day" if budget else ""
+            text = (
+                f"Pay {ETHER.format_amount(wei)} into the fee vault {self.successor.address}, to which the AVS is "
+                f"about to switch{limit}."
+            )
+            self.plan.steps.append(Step(payer.chain.chain_id, text, pay, wei, is_optional=True))
+
+    async def _grant(self) -> None:
+        """Copy the account's other services too, so that one publication keeps them all running."""
+        await self._set_limits((await self._read_switch()).grants)
+
+    async def _set_limits(self, limits: Mapping[Address, int]) -> None:
+        sponsored = [spender for spender, limit in limits.items() if limit == SPONSORED]
+        await sponsor(self.payer, self.successor, sponsored)
+        for spender, limit in limits.items():
+            if limit != SPONSORED:
+                await self.payer.send(self.successor.build_allow_call(spender, limit))
+
+    async def _add_exposure(self, balance: int, budget: int) -> None:
+        if not balance:
+            return
+        account = await self.current.account(self.payer.address)
+        exposure = self.plan.exposure or Exposure(account.balance, account.budget, is_capped=False)
+        self.plan.exposure = replace(exposure, prepared=Exposure(balance, budget, is_capped=bool(budget)))

@@ -14,6 +14,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.operations.pay.prepared_vault import copy_allowance, copy_budget
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.owned import find_owned_accounts, list_schedules
 from hourglass.reasons import Reason
@@ -131,7 +132,9 @@ async def deposit_to_balance(
         error = ConfigError(Reason.CONTRACT_OUTDATED, f"The fee vault {vault.address} has no daily budgets.")
         error.advice = "Omit --per-day. With this vault, `hourglass fees allow` limits what deliveries cost."
         raise error
-    return await payer.send(vault.build_set_budget_call(budget_wei, amount_wei), "Depositing")
+    receipt = await payer.send(vault.build_set_budget_call(budget_wei, amount_wei), "Depositing")
+    await copy_budget(payer, vault, budget_wei)
+    return receipt
 
 
 async def allow_spender(payer: Payer, vault: FeeVault, spender: Address, per_day_wei: int) -> int:
@@ -140,6 +143,7 @@ async def allow_spender(payer: Payer, vault: FeeVault, spender: Address, per_day
     Warns if the allowance pays for nothing yet. Raises ChainError.
     """
     await payer.send(vault.build_allow_call(spender, per_day_wei), "Setting the allowance")
+    await copy_allowance(payer, vault, spender, per_day_wei)
     allowance = await vault.allowance(payer.address, spender)
     remaining_wei = 0 if allowance is None else allowance.available
     if per_day_wei and not (await vault.fee_schedule()).max_gas_price_wei:

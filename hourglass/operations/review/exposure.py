@@ -14,6 +14,18 @@ class Exposure:
     budget: int
     is_capped: bool
     """True if the vault is known to let at most `MAX_BUDGETS_PER_DAY` budgets leave a balance in a UTC day."""
+    prepared: "Exposure | None" = None
+    """The account's balance in the next vault, which obeys the state machine before the switch too."""
+
+    @property
+    def total_balance(self) -> int:
+        """The balance with that in the next vault."""
+        return self.balance + (0 if self.prepared is None else self.prepared.balance)
+
+    @property
+    def total_per_day(self) -> int:
+        """The most that both balances can lose in one UTC day."""
+        return self.per_day + (0 if self.prepared is None else self.prepared.per_day)
 
     @property
     def per_day(self) -> int:
@@ -22,6 +34,14 @@ class Exposure:
 
     def describe(self) -> str:
         """Return the amount and its reason in sentences."""
+        if self.prepared is None:
+            return self._describe_own()
+        return (
+            f"{self._describe_own()} The owner could also take {format_wei(self.prepared.per_day)} a day of the "
+            f"{format_wei(self.prepared.balance)} in the next vault."
+        )
+
+    def _describe_own(self) -> str:
         subject = "By an upgrade, the AVS's owner could take"
         balance = format_wei(self.balance)
         locks = "and what running executions have locked"

@@ -159,6 +159,8 @@ class Forecast:
     others_day: int = 0
     """The amount that the account's other services take from the same balance in a day."""
     starts: Sequence[StartNeed] = ()
+    least_uncapped_budget: int = 0
+    """`least_budget` in the vaults up to release 0.9.0, which do not count locks against three budgets a day."""
 
     @property
     def events_per_day(self) -> int | None:
@@ -223,12 +225,13 @@ def forecast(
         gas_limit += max(busy_wei, costs.least_wei(spike.gas_price))
     # Nothing is spent before an idle day's first start, unless the day has several.
     idle_starts = sum(load.idle_starts for load in loads)
+    least_uncapped_budget = max(headroom + (idle_day if idle_starts else 0), now.running(loads))
     return Forecast(
         base_fee_wei,
         idle_day,
         max(now.charge(load, load.action) for load in loads),
         headroom,
-        max(headroom + (idle_day if idle_starts else 0), now.running(loads), now.locking(loads)),
+        max(least_uncapped_budget, now.locking(loads)),
         round_up(advised),
         now.balance(loads),
         spike.balance(loads),
@@ -248,6 +251,7 @@ def forecast(
         spike.gas_price,
         tuple(service.definition for service in services),
         starts=tuple(StartNeed.of(load, now) for load in loads),
+        least_uncapped_budget=least_uncapped_budget,
     )
 
 

@@ -129,6 +129,8 @@ class FundingReview:
     """The part of `funding.per_day` that the source chain's gas deposit gets."""
     gas: GasBudget | None = None
     """The stated amounts of the source chain's gas deposit."""
+    is_capped: bool = True
+    """False if the vault is not this release's build, and so may admit a lock of more than three budgets."""
 
     @property
     def advised_per_day(self) -> int:
@@ -259,7 +261,9 @@ class FundingReview:
     def _explain_low_budget(self) -> str:
         outlook = self.forecast
         if self._budget < outlook.least_budget:
-            problem = f"leaves gaps in the service, which needs at least {format_wei(outlook.least_budget)}"
+            is_met_today = not self.is_capped and self._budget >= outlook.least_uncapped_budget
+            verb = "would, after a switch to this release's vault, leave" if is_met_today else "leaves"
+            problem = f"{verb} gaps in the service, which needs at least {format_wei(outlook.least_budget)}"
             return ". ".join((problem, *self._explain_rejected_starts()))
         # The advice moves with the gas price, so a budget may use up its margin.
         if self._budget * ADVICE_MARGIN < outlook.advised_budget:
@@ -270,7 +274,9 @@ class FundingReview:
         for start in self.forecast.starts:
             if start.is_admitted(self._budget):
                 continue
-            text = f"The vault admits no start of {start.workflow} at this gas price"
+            is_rejected_today = self.is_capped or self._budget < start.least_budget
+            subject = "The vault admits" if is_rejected_today else "This release's vault would admit"
+            text = f"{subject} no start of {start.workflow} at this gas price"
             if percent := start.fitting_percent(self._budget):
                 text += (
                     f", because a start locks {format_wei(start.lock)}, and at most three budgets may leave the "

@@ -35,6 +35,7 @@ from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.pay.next_vault import is_latest_vault
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import (
     AFTER_ADVICE,
@@ -276,7 +277,7 @@ class ScheduleCreator:
                 account.address, self.creator, [self.workflow]
             ),
         )
-        review = FundingReview(forecast, payer.balance, payer.budget)
+        review = FundingReview(forecast, payer.balance, payer.budget, is_capped=await is_latest_vault(vault))
         for line in review.lines():
             account.progress.note(line)
         for finding in review.findings():

@@ -7,6 +7,7 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.extensions.schedules.contracts.budget import default_event_limit, is_default_event_limit
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.operations.pay.prepared_vault import copy_allowance, find_prepared_vault
 from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
@@ -62,7 +63,17 @@ async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool
 
 
 async def sponsor(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
-    """Sponsor the spenders that are not sponsored yet, in one transaction. Raises ChainError."""
+    """Sponsor the spenders that are not sponsored yet, also in a prepared next vault. Raises ChainError."""
+    await _sponsor_in(payer, vault, spenders)
+    await _copy_sponsorship(payer, vault, spenders)
+
+
+async def _copy_sponsorship(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
+    if spenders and (successor := await find_prepared_vault(payer, vault)) is not None:
+        await _sponsor_in(payer, successor, spenders)
+
+
+async def _sponsor_in(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
     new = [spender for spender in dict.fromkeys(spenders) if not await vault.sponsors(payer.address, spender)]
     if new:
         await payer.send(vault.build_sponsor_call(new))
@@ -72,6 +83,7 @@ async def end_sponsorship(payer: Payer, account: Address) -> None:
     """End the payer's sponsorship of an account, if there is one. Raises ChainError."""
     if vault := await find_sponsoring_vault(payer.chain, payer.address, account):
         await payer.send(vault.build_allow_call(account, 0))
+        await copy_allowance(payer, vault, account, 0)
 
 
 async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> int:
@@ -92,6 +104,7 @@ async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> in
     if not await lacks_allowance(vault, payer.address, deliveries):
         return 0
     receipt = await payer.sender.send(vault.build_sponsor_call([deliveries]))
+    await _copy_sponsorship(payer, vault, [deliveries])
     payer.progress.note(
         "Your balance in the fee vault now pays for the gas of deliveries, within its daily budget. Aggregators "
         "deliver only while it does: see `hourglass fees deposit`."

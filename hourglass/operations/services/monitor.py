@@ -12,7 +12,9 @@ from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE
 from hourglass.chain.endpoints.one_reading import one_reading
 from hourglass.chain.fees.vault_reader import read_events
+from hourglass.chain.fees.vault_switch import VaultSwitch
 from hourglass.chain.reading.history_probes import widest_log_range
+from hourglass.chain.reading.scan_cache import narrow_range_of
 from hourglass.chain.tables.acceptance import TableCheck, TableChecker
 from hourglass.chain.transactions.account import load_account
 from hourglass.errors import BusError, ConfigError, HourglassError
@@ -29,6 +31,7 @@ from hourglass.extensions.services.text import with_names
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.monitoring.status_client import fetch_progress
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.pay.prepared_vault import find_vault_switch
 from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.constructor_arguments import convert_allowed_calls
@@ -216,8 +219,14 @@ async def open_service_reader(chain: EvmChain, network: NetworkConfig) -> AsyncI
             destinations=destinations,
             read_presence=partial(_read_presence, chain, network),
             find_faults=FaultFinder(partial(download_bundle, network)).find,
+            find_vault_switch=partial(_find_vault_switch, chain, network),
         )
         yield ServiceReader(sources)
+
+
+async def _find_vault_switch(chain: EvmChain, network: NetworkConfig, owner: Address) -> VaultSwitch | None:
+    """Return None if the endpoint serves few blocks per query, because the search covers the whole history."""
+    return None if narrow_range_of(chain) else await find_vault_switch(chain, network.chain, owner)
 
 
 async def _read_progress(urls: Sequence[str], executions: Sequence[ExecutionId]) -> list[Progress]:

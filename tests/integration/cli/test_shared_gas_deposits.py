@@ -193,6 +193,38 @@ async def test_a_first_deposit_goes_where_an_aggregator_of_0_8_0_serves_it(autho
         assert author.sent == []
 
 
+async def test_the_move_follows_all_other_steps(author: Author) -> None:
+    async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
+        await payer.deploy("GasDeposits", Build("GasDeposits", "4362441f").contract.bytecode)
+        await payer.send(build_call(GAS_DEPOSITS_0_8, "setTerms", ETHER, 10**11, []))
+        await payer.send(build_call(GAS_DEPOSITS_0_8, "deposit", payer.address, value_wei=ETHER))
+    author.project["feeds"]["Price"]["chains"] = [31_337]
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json={"features": list(FEATURES)})) as url:
+        author.user.settings["aggregators"] = [url]
+        await author.publish()
+    assert "create" not in author.sent[author.sent.index("withdraw") :]
+    assert "create" in author.sent
+
+
+async def test_a_safe_without_ether_moves_a_deposit_that_pays_while_its_owners_sign(author: Author) -> None:
+    user = author.user
+    safe = user.safe
+    async with open_silent_payer(load_network(user.folder / "network.yaml")) as payer:
+        await payer.deploy("GasDeposits", Build("GasDeposits", "4362441f").contract.bytecode)
+        await payer.send(build_call(GAS_DEPOSITS_0_8, "deposit", safe.address, value_wei=ETHER))
+        await payer.chain.rpc.request("anvil_setBalance", str(safe.address), "0x0")
+    terms = build_call(GAS_DEPOSITS_0_8, "setTerms", ETHER // 10, 10**11, [])
+    await safe.execute([(terms.to, 0, terms.data)])
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json={"features": list(FEATURES)})) as url:
+        user.settings["aggregators"] = [url]
+        (batch,) = (await user.propose("gas", "move"))["batches"]
+    spending = build_call(GAS_DEPOSITS_0_8, "withdraw", ETHER // 10, author.account.address)
+    await safe.execute([(spending.to, 0, spending.data)])
+    await safe.execute_file(batch["file"])
+    assert (await author.gas(safe.address, 31_337))[:2] == ("0.9 ETH", "0.1 ETH")
+    assert "0.1 ETH of the gas deposit stays in the Safe" in str(batch)
+
+
 async def test_a_deposit_for_aggregators_of_0_9_0_moves_with_its_parts_once_they_upgrade(
     author: Author,
 ) -> None:
@@ -215,8 +247,10 @@ async def test_a_deposit_for_aggregators_of_0_9_0_moves_with_its_parts_once_they
         assert await publish("first", "second") == (GAS_DEPOSITS_0_9, "2 ETH", "0.2 ETH")
         status["features"] = list(FEATURES)
         assert await publish("first") == (GAS_DEPOSITS, "2 ETH", "0.2 ETH")
-        assert await publish("second", "first") == (GAS_DEPOSITS, "2 ETH", "0.2 ETH")
-        assert author.sent == []
+        assert author.sent.count("setPart") == 2
+        for name in ("second", "first"):
+            assert await publish(name) == (GAS_DEPOSITS, "2 ETH", "0.2 ETH")
+            assert author.sent == []
 
 
 @pytest.mark.parametrize("is_upgraded", [True, False])

@@ -127,6 +127,18 @@ async def test_a_payer_that_publishes_while_the_switch_waits_misses_no_start(
     await author.publish()
     budget = 3 * ETHER if release == RELEASE_0_9_0 else 2 * ETHER
     assert await switch.prepared() == (ETHER, budget)
+    await author.user.run_json("fees", "withdraw", "--vault", str(switch.new))
+    assert "not ready there: its balance is 0 ETH" in await said(author, "fees", "show")
+    assert "not ready there: its balance is 0 ETH" in " ".join(
+        (await author.user.run("status")).output.split()
+    )
+    exposure = (await author.publish())["owner can take"]
+    assert (await switch.prepared(), exposure["balance"]) == ((ETHER, budget), str(3 * ETHER))
+    for per_day in (0, budget):
+        await author.user.run_json(
+            "fees", "deposit", "0", "--per-day", str(per_day // ETHER), "--vault", str(switch.old)
+        )
+        assert await switch.prepared() == (ETHER, per_day)
     await author.publish()
     assert author.sent == []
     assert await switch.start(own) == switch.old
@@ -136,14 +148,15 @@ async def test_a_payer_that_publishes_while_the_switch_waits_misses_no_start(
     assert await switch.start(other) == switch.new, "one publication keeps every service running"
     withdraw = f"hourglass fees withdraw --vault {switch.old}"
     shown = await said(author, *author.write())
-    assert (shown.count(withdraw), author.sent) == (2, []), "for the balance, and for the running execution"
+    assert (shown.count(withdraw), author.sent) == (1, [])
+    assert "executions still run there" in await said(author, "fees", "withdraw", code=1)
     assert withdraw in await said(author, "fees", "show")
     await assert_recorded_fields(author, "after a switch")
     assert withdraw in " ".join((await author.user.run("status")).output.split())
     async with connect(author) as payer:
         assert await AtCostVault(payer.chain, switch.new).sponsors(payer.address, Address.parse(deliveries))
-    await author.user.run_json(*withdraw.split()[1:])
-    assert "still holds" not in await said(author, *author.write())
+    assert "only their locks pay" in await said(author, *withdraw.split()[1:])
+    assert "still holds 0 ETH" in await said(author, *author.write())
 
 
 async def test_nothing_is_paid_into_a_scheduled_vault_that_is_not_this_releases_build(author: Author) -> None:

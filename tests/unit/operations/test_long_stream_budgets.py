@@ -58,3 +58,13 @@ def test_no_shorter_stream_is_advised_if_the_budget_does_not_cover_a_day() -> No
     outlook = predict(stream(7 * DAY_S))
     (warning,) = budget_warnings(outlook, ETHER // 2)
     assert ("admits no start" in warning, "would fit" in warning) == (True, False)
+
+
+@pytest.mark.parametrize(("budget", "is_rejected_today"), [(2 * ETHER, False), (ETHER // 2, True)])
+def test_a_vault_without_the_daily_bound_rejects_no_start_for_its_lock(
+    budget: int, is_rejected_today: bool
+) -> None:
+    review = FundingReview(predict(stream(7 * DAY_S)), budget=budget, is_capped=False)
+    (warning,) = (finding.text for finding in review.findings() if finding.rule == BUDGET_RULE)
+    assert ("admits no start" in warning, "leaves gaps" in warning) == (is_rejected_today,) * 2
+    assert ("after a switch" in warning) != is_rejected_today

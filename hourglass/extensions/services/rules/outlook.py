@@ -30,6 +30,13 @@ def judge_shared_budget(facts: ServiceFacts) -> Iterator[ServiceProblem]:
         yield build_problem(NOTE, Reason.BALANCE_SPENT, NO_OVERDRAFT, advice)
 
 
+def judge_vault_switch(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield a pending switch of fee vaults: a risk if it would change what the account pays for, or else a note."""
+    if (switch := facts.vault_switch) is not None:
+        state = AT_RISK if switch.list_differences() else NOTE
+        yield build_problem(state, Reason.BALANCE_SPENT, switch.describe(), switch.advice)
+
+
 def judge_outlook(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:
     """Yield risks, and with the state `NOTE` what needs no action yet."""
     assert facts.latest is not None

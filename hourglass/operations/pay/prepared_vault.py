@@ -1,0 +1,105 @@
+"""Reads an account's standing in the next fee vault, and repeats there what a command changes in the current vault.
+
+A command changes the current vault first. If it is interrupted, `VaultSwitch` shows the difference.
+"""
+
+from collections.abc import Sequence
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.fees.vault_switch import SPONSORED, Standing, VaultSwitch
+from hourglass.errors import ChainError
+from hourglass.operations.pay.contract_events import search_events
+from hourglass.operations.pay.next_vault import find_next_vault, find_successor
+from hourglass.operations.payer import Payer
+from hourglass.workflow.identifiers import Address
+
+
+async def find_vault_switch(chain: EvmChain, config: ChainConfig, owner: Address) -> VaultSwitch | None:
+    """Return an account's standing in both vaults, or None if no switch is pending. Raises ChainError."""
+    successor = await find_next_vault(chain)
+    if successor is None or (current := await AtCostVault.current(chain)) is None:
+        return None
+    return await read_vault_switch(current, successor, config, owner)
+
+
+async def read_vault_switch(
+    current: AtCostVault, successor: AtCostVault, config: ChainConfig, owner: Address
+) -> VaultSwitch:
+    """Return an account's standing in both vaults. Raises ChainError."""
+    standing = await _read_standing(current, owner)
+    # The next vault may get its terms only with the switch.
+    price_wei = (await current.terms()).lock_price_wei((await current.chain.fees()).base_fee_wei)
+    start_wei = (LOCKED_RESULT_GAS + LOCKED_START_GAS) * price_wei
+    deliveries = None if config.deliveries is None else Address.parse(config.deliveries)
+    return VaultSwitch(
+        successor.address, standing, await _read_standing(successor, owner), start_wei, deliveries
+    )
+
+
+async def _read_standing(vault: AtCostVault, owner: Address) -> Standing:
+    account = await vault.account(owner)
+    events = [event for name in vault.SPENDER_EVENTS for event in await search_events(vault, name, [owner])]
+    spenders = dict.fromkeys(event["spender"] for event in events)
+    limits = {spender: await _read_limit(vault, owner, spender) for spender in spenders}
+    locked = await vault.locked(owner, await vault.chain.start_block()) if account.running else 0
+    return Standing(account.balance, account.budget, limits, locked)
+
+
+async def _read_limit(vault: AtCostVault, owner: Address, spender: Address) -> int:
+    if await vault.sponsors(owner, spender):
+        return SPONSORED
+    allowance = await vault.allowance(owner, spender)
+    return 0 if allowance is None else allowance.per_day
+
+
+async def find_prepared_vault(
+    payer: Payer, vault: FeeVault, spender: Address | None = None
+) -> AtCostVault | None:
+    """Return the successor of `vault` if the payer has prepared its balance there, or lets `spender` spend there.
+
+    No switch needs to be pending, because a cancelled switch can be scheduled again. A failed read gives a warning.
+    """
+    try:
+        successor = await find_successor(payer.chain)
+        if successor is None or (await FeeVault.find_or_raise(payer.chain)).address != vault.address:
+            return None
+        is_prepared = await _has_made_a_choice(successor, payer.address, spender)
+    except ChainError as error:
+        payer.progress.warn(
+            f"A next fee vault could not be read. Check it with `hourglass fees show`. {error}"
+        )
+        return None
+    return successor if is_prepared else None
+
+
+async def _has_made_a_choice(vault: AtCostVault, owner: Address, spender: Address | None) -> bool:
+    account = await vault.account(owner)
+    if account.budget or (spender is not None and await _read_limit(vault, owner, spender)):
+        return True
+    # Anyone can add to a balance, so a balance alone does not show that its owner has prepared it.
+    events = ("BudgetSet", "SpenderAllowed") if account.balance else ()
+    return any([await search_events(vault, name, [owner]) for name in events])
+
+
+async def copy_budget(
+    payer: Payer, vault: FeeVault, budget: int, keys: Sequence[bytes] = (), part: int = 0
+) -> None:
+    """Repeat a new daily budget in the prepared vault, and a project's part if it has one there. Raises ChainError."""
+    if (successor := await find_prepared_vault(payer, vault)) is None:
+        return
+    recorded, _ = await successor.part_of(payer.address, keys)
+    # A new record would mark the project's deposit as paid.
+    if recorded not in (0, part):
+        await payer.send(successor.build_set_part_call(keys, part, budget), "Updating the next vault")
+    elif await successor.budget(payer.address) != budget:
+        await payer.send(successor.build_set_budget_call(budget), "Updating the next vault")
+
+
+async def copy_allowance(payer: Payer, vault: FeeVault, spender: Address, per_day_wei: int) -> None:
+    """Repeat a spender's new daily limit in the prepared vault. Raises ChainError."""
+    if (successor := await find_prepared_vault(payer, vault, spender)) is not None:
+        await payer.send(successor.build_allow_call(spender, per_day_wei), "Updating the next vault")

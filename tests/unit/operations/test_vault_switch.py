@@ -1,0 +1,287 @@
+"""Whatever a payer does while a switch of fee vaults is pending, the switch changes nothing that it pays for."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import product
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from hourglass.chain.fees.at_cost import AtCostVault, PayableGas
+from hourglass.chain.fees.covers import describe_shortfall
+from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.fees.vault_switch import SPONSORED, Standing, VaultSwitch
+from hourglass.extensions.services.facts import ServiceFacts
+from hourglass.extensions.services.health import ServiceState
+from hourglass.extensions.services.rules.outlook import NOTE, judge_vault_switch
+from hourglass.operations.declared import vault_move
+from hourglass.operations.declared.balance import Part
+from hourglass.operations.declared.plan import BalanceTerms, Plan
+from hourglass.operations.feeds.site import DeploymentSite
+from hourglass.operations.pay import prepared_vault
+from hourglass.operations.pay.credit import allow_spender, deposit_to_balance
+from hourglass.operations.progress import Progress
+from hourglass.operations.schedules.sponsoring import end_sponsorship, sponsor
+from hourglass.workflow.identifiers import Address
+
+ETHER = 10**18
+OLD, NEW, OWNER, MACHINE, DELIVERIES, SCHEDULE, LATER_SCHEDULE = (
+    Address(bytes([n]) * 20) for n in range(1, 8)
+)
+
+
+@dataclass(slots=True)
+class MemoryVault(AtCostVault):
+    """One account's storage in a vault. A built call is a function that changes it."""
+
+    balance: int = 0
+    per_day: int = 0
+    limits: dict[Address, int] = field(default_factory=dict)
+    parts: dict[bytes, int] = field(default_factory=dict)
+
+    async def read(self, function: str, *arguments: Any) -> Any:
+        match function:
+            case "accountOf":
+                return self.balance, self.per_day, 0, 0
+            case "partOf":
+                return sum(self.parts.get(key, 0) for key in arguments[1]), sum(self.parts.values())
+            case "sponsors":
+                return (self.limits.get(arguments[1]) == SPONSORED,)
+            case "allowanceOf":
+                return self.limits.get(arguments[1], 0), 1
+        assert function == "terms"
+        return (Terms(max_gas_price_wei=10**11).as_struct(),)
+
+    async def fee_schedule(self) -> Any:
+        return await self.terms()
+
+    def build_call(self, function: str, *arguments: Any, value_wei: int = 0) -> Any:
+        def apply() -> None:
+            self.balance += value_wei
+            match function:
+                case "setBudget":
+                    (self.per_day,) = arguments
+                case "setPart":
+                    (key,), part, self.per_day = arguments
+                    self.parts[key] = part
+                case "sponsor":
+                    self.limits |= dict.fromkeys(arguments[0], SPONSORED)
+                case "allow":
+                    self.limits[arguments[0]] = arguments[1]
+                case _:
+                    assert function == "depositTo"
+
+        return apply
+
+
+def returning(value: Any) -> Callable[..., Awaitable[Any]]:
+    async def read(*_: object) -> Any:
+        return value
+
+    return read
+
+
+class World:
+    """The real operations on two vaults in memory. The account has one ether and a budget in the old vault."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        async def send(call: Callable[[], None], *_: str) -> None:
+            call()
+
+        async def search(vault: MemoryVault, *_: object) -> list[dict[str, Address]]:
+            return [{"spender": spender} for spender in vault.limits]
+
+        fees = returning(SimpleNamespace(base_fee_wei=10**9))
+        chain: Any = SimpleNamespace(
+            chain_id=1, state_machine=MACHINE, fees=fees, balance=returning(100 * ETHER)
+        )
+        self.payer: Any = SimpleNamespace(
+            chain=chain,
+            address=OWNER,
+            send=send,
+            progress=Progress(),
+            sender=SimpleNamespace(finish_previous_run=returning(None)),
+            network=SimpleNamespace(chain=SimpleNamespace(deliveries=str(DELIVERIES))),
+        )
+        self.old = MemoryVault(chain, OLD)
+        self.new = MemoryVault(chain, NEW)
+        for module, name in product((vault_move, prepared_vault), ("find_successor", "find_next_vault")):
+            monkeypatch.setattr(module, name, returning(self.new))
+        monkeypatch.setattr(prepared_vault, "search_events", search)
+        monkeypatch.setattr(AtCostVault, "current", returning(self.old))
+        monkeypatch.setattr(FeeVault, "find_or_raise", returning(self.old))
+        self.reset()
+
+    def reset(self) -> None:
+        for vault in (self.old, self.new):
+            vault.balance = vault.per_day = 0
+            vault.limits = {}
+            vault.parts = {}
+        self.old.balance = ETHER
+        self.old.per_day = ETHER // 2
+        self.old.limits = {SCHEDULE: SPONSORED, DELIVERIES: SPONSORED}
+
+    async def publish(self, name: str = "first", deposit: int = ETHER, has_consent: bool = True) -> Plan:
+        terms = BalanceTerms(deposit, ETHER // 4, self.old.per_day, self.old.balance)
+        plan = Plan(balance=terms if deposit else None)
+        await vault_move.plan_vault_move(plan, self.payer, [name])
+        for step in plan.steps:
+            assert step.apply is not None
+            assert step.is_optional or step.is_routine, "a move must not stop a script that publishes"
+            if has_consent or step.is_routine:
+                await step.apply()
+        return plan
+
+    async def set_part(self, per_day: int) -> None:
+        await (await Part.read(DeploymentSite(self.payer, self.payer), self.old, ["first"])).top_up(
+            0, per_day
+        )
+
+    async def compare(self) -> VaultSwitch:
+        switch = await prepared_vault.find_vault_switch(self.payer.chain, self.payer.network.chain, OWNER)
+        assert switch is not None
+        return switch
+
+    def has_equal_limits(self) -> bool:
+        old, new = (
+            {key: limit for key, limit in vault.limits.items() if limit} for vault in (self.old, self.new)
+        )
+        return (self.old.per_day, old) == (self.new.per_day, new)
+
+
+@pytest.fixture
+def world(monkeypatch: pytest.MonkeyPatch) -> World:
+    return World(monkeypatch)
+
+
+COMMANDS: dict[str, Callable[[World], Awaitable[object]]] = {
+    "stop": lambda world: deposit_to_balance(world.payer, world.old, OWNER, 0, 0),
+    "raise": lambda world: deposit_to_balance(world.payer, world.old, OWNER, ETHER, 2 * ETHER),
+    "lower a part": lambda world: world.set_part(ETHER // 10),
+    "revoke": lambda world: allow_spender(world.payer, world.old, DELIVERIES, 0),
+    "allow": lambda world: allow_spender(world.payer, world.old, DELIVERIES, ETHER // 100),
+    "create": lambda world: sponsor(world.payer, world.old, [LATER_SCHEDULE]),
+    "delete": lambda world: end_sponsorship(world.payer, SCHEDULE),
+    "publish another": lambda world: world.publish("second"),
+}
+ONE_SIDED: dict[str, Callable[[World], object]] = {
+    "withdraw new": lambda world: setattr(world.new, "balance", 0),
+    "dust in new": lambda world: setattr(world.new, "balance", world.new.balance + 1),
+    "stop in old": lambda world: setattr(world.old, "per_day", 0),
+    "lower in old": lambda world: setattr(world.old, "per_day", ETHER // 8),
+    "revoke in old": lambda world: world.old.limits.update({SCHEDULE: 0}),
+    "create in old": lambda world: world.old.limits.update({LATER_SCHEDULE: SPONSORED}),
+}
+"""The changes of an earlier release, an interrupted command or a third party, which reach only one vault."""
+
+
+async def play(world: World, events: Sequence[str]) -> None:
+    world.reset()
+    await world.publish()
+    for event in events:
+        if event in COMMANDS:
+            await COMMANDS[event](world)
+        else:
+            ONE_SIDED[event](world)
+
+
+async def test_commands_keep_a_prepared_vault_equal_without_another_publication(world: World) -> None:
+    for events in product(COMMANDS, repeat=3):
+        await play(world, events)
+        assert world.has_equal_limits(), events
+        assert (await world.compare()).list_differences() == [], events
+
+
+async def test_every_difference_is_reported_and_one_publication_removes_it(world: World) -> None:
+    for events in product([*ONE_SIDED, "stop", "allow", "create"], repeat=3):
+        await play(world, events)
+        switch = await world.compare()
+        if switch.current.is_paying:
+            is_ready = world.has_equal_limits() and world.new.balance >= switch.start_wei
+            assert bool(switch.list_differences()) != is_ready, events
+
+        balance = world.new.balance
+        await world.publish(has_consent=False)
+        assert (world.new.balance, world.new.per_day <= world.old.per_day) == (balance, True), events
+        assert all(limit <= world.old.limits[spender] for spender, limit in world.new.limits.items()), events
+
+        await world.publish()
+        if switch.current.is_paying:
+            assert (world.has_equal_limits(), world.new.balance) == (True, max(ETHER, balance)), events
+        else:
+            assert world.new.balance == balance, events
+        assert (await world.compare()).list_differences() == [], events
+        assert (await world.publish()).steps == [], events
+
+
+async def test_a_third_partys_ether_does_not_make_commands_prepare_a_vault(world: World) -> None:
+    world.new.balance = 1
+    for name in ("raise", "create", "allow"):
+        await COMMANDS[name](world)
+    assert (world.new.per_day, world.new.limits) == (0, {})
+
+
+async def test_each_project_pays_its_deposit_once(world: World) -> None:
+    for name in ("first", "second", "first", "second"):
+        plan = await world.publish(name)
+    assert (world.new.balance, world.new.per_day) == (2 * ETHER, world.old.per_day)
+    assert plan.exposure is not None
+    assert (plan.exposure.total_balance, plan.exposure.total_per_day) == (3 * ETHER, 5 * ETHER // 2)
+
+
+async def test_a_project_without_a_deposit_pays_three_budgets_of_a_large_balance(world: World) -> None:
+    world.old.balance = 50 * ETHER
+    for _ in range(2):
+        await world.publish(deposit=0)
+        assert world.new.balance == 3 * world.old.per_day
+
+
+async def test_a_payer_with_an_allowance_and_no_budget_is_moved(world: World) -> None:
+    world.old.per_day = 0
+    world.old.limits = {DELIVERIES: ETHER // 10}
+    await world.publish(deposit=0)
+    assert (world.has_equal_limits(), world.new.balance) == (True, 3 * ETHER // 10)
+
+
+async def test_without_the_ether_for_a_move_nothing_marks_its_deposit_as_paid(world: World) -> None:
+    world.payer.chain.balance = returning(ETHER - 1)
+    plan = await world.publish()
+    assert (plan.steps, len(plan.notes)) == ([], 1)
+
+
+async def test_a_service_whose_balance_was_withdrawn_is_not_funded_again(world: World) -> None:
+    world.old.balance = 0
+    assert (await world.publish()).steps == []
+
+
+@pytest.mark.parametrize(
+    ("start_wei", "locked", "unpaid"), [(5, 0, 10), (11, 0, 22), (5, 30, 60), (70, 0, 100), (500, 0, 100)]
+)
+def test_a_deposit_that_admits_no_start_is_raised_within_the_old_balance(
+    start_wei: int, locked: int, unpaid: int
+) -> None:
+    switch = VaultSwitch(NEW, Standing(100, 50, locked=locked), Standing(), start_wei)
+    assert switch.count_unpaid(10, 0, 0) == unpaid
+    paid = replace(switch, prepared=Standing(unpaid, 50))
+    assert (paid.count_unpaid(10, 50, 0), paid.list_differences()) == (0, [])
+
+
+@pytest.mark.parametrize(
+    ("current", "prepared", "state"),
+    [
+        (Standing(9, 5), Standing(9, 5), NOTE),
+        (Standing(), Standing(), NOTE),
+        (Standing(9, 5), Standing(0, 5), ServiceState.AT_RISK),
+        (Standing(0, 5), Standing(9, 5), ServiceState.AT_RISK),
+    ],
+    ids=["ready", "pays nothing", "withdrawn", "would resume"],
+)
+def test_status_announces_a_switch(current: Standing, prepared: Standing, state: ServiceState) -> None:
+    facts = ServiceFacts(name="w", creator=OWNER, vault_switch=VaultSwitch(NEW, current, prepared, 1))
+    assert [problem.state for problem in judge_vault_switch(facts)] == [state]
+
+
+def test_a_result_beyond_its_cover_names_the_daily_bound_that_no_top_up_lifts() -> None:
+    assert "higher budget, or waits for midnight" in describe_shortfall(PayableGas(1, 10), 1_000_000, 10)
