@@ -15,8 +15,8 @@ def install_packages(project: Path) -> None:
     import asyncio
 
     from hourglass.errors import HourglassError
-    from hourglass.operations.releases.checking import install_in_cache, installation_folder
     from hourglass.operations.releases.package_index import find_index
+    from hourglass.operations.releases.rehearsal import install_in_cache, installation_folder
     from hourglass.releases.selection import read_lock
 
     try:

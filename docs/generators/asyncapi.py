@@ -6,7 +6,7 @@ from typing import Any
 import yaml
 
 from hourglass.bus.port import StreamSpec
-from hourglass.cli.config.app import attribute_docstrings, collapse_to_one_line
+from hourglass.cli.config.json_schema import attribute_docstrings, collapse_to_one_line
 from messages import fields
 from messages.fields import FieldCodec
 from messages.subjects import PHASES, REQUEST_VERBS, RESPONSE_VERBS, RESPONSES, TASK_VERB, VERB_OF

@@ -20,7 +20,7 @@ from hourglass.chain.config import ChainConfig, HeadersConfig
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.app import app
 from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
-from hourglass.cli.config.app import build_schema, collapse_to_one_line, setting_descriptions
+from hourglass.cli.config.json_schema import build_schema, collapse_to_one_line, setting_descriptions
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 from hourglass.settings.model_fields import (
     child_annotation,

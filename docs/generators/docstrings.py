@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.cli.config.app import collapse_to_one_line
+from hourglass.cli.config.json_schema import collapse_to_one_line
 
 SECTION_HEADER = re.compile(r"^(Args|Attributes|Returns|Yields|Raises|Examples?|Notes?):$\n", re.MULTILINE)
 ENTRY = re.compile(r"^([*\w.]+): ?", re.MULTILINE)

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from generators.prose import NOTE, table
-from hourglass.cli.config.app import attribute_docstrings, collapse_to_one_line
+from hourglass.cli.config.json_schema import attribute_docstrings, collapse_to_one_line
 from messages import fields
 from messages.fields import MSGPACK_UINT, UINT32, FieldCodec
 from messages.wire import MESSAGE_CODECS

@@ -4,7 +4,7 @@ from inspect import cleandoc
 
 from generators.prose import NOTE, table
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
-from hourglass.cli.config.app import collapse_to_one_line
+from hourglass.cli.config.json_schema import collapse_to_one_line
 from hourglass.records.scores import Tier
 from hourglass.records.standings import ParticipationOutcome
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 from agent import duty
 from aggregator import session_driver as driver
 from generators.prose import NOTE, table
-from hourglass.cli.config.app import attribute_docstrings, collapse_to_one_line
+from hourglass.cli.config.json_schema import attribute_docstrings, collapse_to_one_line
 from hourglass.testing.fakes.chain import calls as memory_performance
 from hourglass.workflow import limits, validation
 from hourglass.workflow.definition import FailurePolicy, TriggerMode

@@ -12,7 +12,7 @@ import hourglass
 from generators.docstrings import parse_docstring, render_function, render_signature
 from generators.prose import NOTE, table
 from hourglass import client, pytest_plugin
-from hourglass.cli.config.app import attribute_docstrings
+from hourglass.cli.config.json_schema import attribute_docstrings
 from hourglass.testing import handlers, life, mock_http, network, story
 from hourglass.workflow.starting_event import StartingEvent
 

@@ -10,7 +10,7 @@ from pydantic_core import core_schema
 
 from agent.node import AgentStatus
 from aggregator.status_types import AggregatorStatus
-from hourglass.cli.config.app import attribute_docstrings, collapse_to_one_line
+from hourglass.cli.config.json_schema import attribute_docstrings, collapse_to_one_line
 
 RESPONSE_TYPES: dict[str, Any] = {"agent": AgentStatus, "aggregator": AggregatorStatus}
 

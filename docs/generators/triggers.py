@@ -9,7 +9,7 @@ from dataclasses import fields
 import hourglass
 from generators.docstrings import render_function
 from generators.prose import NOTE, table
-from hourglass.cli.config.app import attribute_docstrings, collapse_to_one_line
+from hourglass.cli.config.json_schema import attribute_docstrings, collapse_to_one_line
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.conditions import trigger_conditions, trigger_encoding, trigger_rules
 from hourglass.workflow.conditions.trigger_conditions import (

@@ -1,25 +1,14 @@
-"""Searches logs for state that contracts cannot list, such as role holders and a guard's trust policies, and keeps
-the results between commands.
+"""Searches logs for state that contracts cannot list, such as role holders."""
 
-The files are in the user's cache and not in the deployment record. A record is shared, so whoever edits it could hide
-a role holder from the other signers.
-"""
-
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from pathlib import Path
-from typing import NamedTuple, Self
-from urllib.parse import urlsplit
+from typing import NamedTuple
 
-from pydantic import ConfigDict, TypeAdapter, ValidationError
-
+from hourglass.avs.log_cache import LogCache, Search, Topics
 from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block, require_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import current_holders, granted_pairs
-from hourglass.chain.encoding.codec import declare_functions, load_contract
-from hourglass.chain.encoding.view_batches import MAX_VIEWS
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import (
     MAX_RANGE,
     search_in_ranges,
@@ -27,106 +16,10 @@ from hourglass.chain.endpoints.block_ranges import (
 from hourglass.chain.port import Block, ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.runtime.config_files import write_config_file
-from hourglass.runtime.user_cache import cache_folder
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, TxHash
+from hourglass.workflow.identifiers import Address, BlockNumber
 
 REORG_MARGIN_BLOCKS = 64
 ROLE_GRANTED = keccak(b"RoleGranted(bytes32,address,address)")
-Topics = tuple[bytes | None, ...]
-FORMAT = 1
-
-
-@dataclass(frozen=True, slots=True)
-class Search:
-    """The result of a log search."""
-
-    __pydantic_config__ = ConfigDict(ser_json_bytes="hex", val_json_bytes="hex")
-
-    first: int
-    last: int
-    """The last settled block that was searched."""
-    last_hash: bytes | None = None
-    """The hash of block `last`, which reveals a reorg."""
-    logs: tuple[tuple[int, tuple[bytes, ...], bytes, bytes, int], ...] = ()
-    """Each log's block, topics, data, transaction and index, oldest first. Logs after `last` may be reorged out."""
-    storage_root: bytes | None = None
-    """The root of the contract's storage after these logs, if known."""
-    emitters: tuple[bytes, ...] = ()
-    """Each log's contract, in a search of all contracts."""
-
-    @classmethod
-    def of_logs(
-        cls,
-        logs: Sequence[ChainLog],
-        emitter: Address | None,
-        first: int,
-        last: int,
-        last_hash: bytes | None,
-        storage_root: bytes | None,
-    ) -> Self:
-        """Return the storable form of a search of one contract, or of all contracts if `emitter` is None."""
-        stored = tuple((log.block, log.topics, log.data, bytes(log.tx_hash), log.log_index) for log in logs)
-        emitters = () if emitter else tuple(bytes(log.emitter) for log in logs)
-        return cls(first, last, last_hash, stored, storage_root, emitters)
-
-    def to_logs(self, emitter: Address | None) -> list[ChainLog]:
-        """Return the stored logs. `emitter` is the contract that was searched, or None for all contracts."""
-        return [
-            ChainLog(
-                BlockNumber(block),
-                emitter or Address(self.emitters[position]),
-                words,
-                data,
-                TxHash(tx_hash),
-                index,
-            )
-            for position, (block, words, data, tx_hash, index) in enumerate(self.logs)
-        ]
-
-
-SEARCH = TypeAdapter(Search)
-
-
-@dataclass(slots=True)
-class LogCache:
-    """A folder of searches. A missing, damaged or unwritable file only costs another search."""
-
-    folder: Path
-    notify: Callable[[str], None]
-    """Receives, once, a message that says what the command trusts."""
-    _has_notified: bool = False
-
-    @classmethod
-    def of_user(cls, notify: Callable[[str], None]) -> "LogCache":
-        """Return the cache that all of this user's commands share."""
-        return cls(cache_folder() / "logs", notify)
-
-    def load(self, chain: EvmChain, emitter: Address | None, topics: Topics) -> Search | None:
-        """Return a stored search. The caller must check that its last block is still on the chain."""
-        try:
-            return SEARCH.validate_json(self._path(chain, emitter, topics).read_bytes())
-        except (OSError, ValidationError):
-            return None
-
-    def save(self, chain: EvmChain, emitter: Address | None, topics: Topics, search: Search) -> None:
-        """Store a search."""
-        with suppress(OSError):
-            write_config_file(self._path(chain, emitter, topics), SEARCH.dump_json(search).decode())
-
-    def report_use(self) -> None:
-        """Notify the user that the command's result depends on stored searches."""
-        if not self._has_notified:
-            self._has_notified = True
-            self.notify(
-                f"Trusting earlier log searches in {self.folder} for role holders and other past events. "
-                "Delete that folder to search the chains again."
-            )
-
-    def _path(self, chain: EvmChain, emitter: Address | None, topics: Topics) -> Path:
-        # Another provider gets its own search, because changing it is the remedy for incomplete logs.
-        query = f"{FORMAT} {urlsplit(chain.rpc.url).hostname} {[topic and topic.hex() for topic in topics]}"
-        return self.folder / f"{chain.chain_id}-{emitter or 'all'}-{keccak(query.encode())[:8].hex()}.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -275,46 +168,3 @@ def _grants(logs: list[ChainLog]) -> tuple[tuple[bytes, Address], ...]:
 def _shows_creation(logs: list[ChainLog], timelock: Address, admin_role: bytes | None) -> bool:
     """Return True if the logs include the constructor's, which makes a timelock its own admin."""
     return admin_role is not None and (admin_role, timelock) in _grants(logs)
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class OpenProposal:
-    """A definition that a policy will admit unless it is vetoed."""
-
-    admitted_at: int
-    policy: Address
-    definition: bytes
-
-
-async def find_proposals(
-    history: LogHistory, guardian: Address, first_block: int, now: int
-) -> list[OpenProposal]:
-    """Return the pending proposals made from a block on, most urgent first. Raises ChainError.
-
-    Any contract can emit the event, so each view runs with a gas limit, and its failure affects no other contract.
-    """
-    chain = history.chain
-    topic = load_contract("TrustPolicy").event_topic("DefinitionProposed")
-    logs = await history.logs_since(first_block, None, (topic,))
-    admissions = {log.emitter: int.from_bytes(log.data[:WORD_BYTES]) for log in logs}
-    pending = await _read_words(chain, "pending", (policy for policy, at in admissions.items() if at > now))
-    guards = {
-        policy: Address(word[-ADDRESS_BYTES:])
-        for policy, word in (await _read_words(chain, "guard", pending)).items()
-    }
-    guardians = await _read_words(chain, "guardian", set(guards.values()))
-    return sorted(
-        OpenProposal(admissions[policy], policy, pending[policy])
-        for policy, guard in guards.items()
-        if guardians.get(guard, b"").endswith(guardian)
-    )
-
-
-async def _read_words(chain: EvmChain, view: str, contracts: Iterable[Address]) -> dict[Address, bytes]:
-    """Return the first word of each contract's view, unless it is zero or the call fails."""
-    data = declare_functions(f"{view}()").encode_call(view)
-    addresses = list(contracts)
-    words = []
-    for start in range(0, len(addresses), MAX_VIEWS):
-        words += await chain.call_views([(address, data) for address in addresses[start : start + MAX_VIEWS]])
-    return {address: word for address, word in zip(addresses, words, strict=True) if word and any(word)}

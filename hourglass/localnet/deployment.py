@@ -8,7 +8,7 @@ from typing import Any
 
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.avs.deployment import MACHINE
-from hourglass.avs.direct.local_tables import MAILBOX, TaskTerms
+from hourglass.avs.direct.mailbox import MAILBOX, TaskTerms
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.direct import DirectSetup, plan_direct

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
-from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.avs.membership.joined_settings import joined_agent_chain
 from hourglass.chain.config import OtherChainConfig, WatchedChainConfig
 from hourglass.chain.encoding.codec import load_contract

@@ -26,7 +26,7 @@ from hourglass.reasons import CANNOT_SPECULATE_REASONS, Reason, is_more_informat
 from hourglass.records.answers import OperatorResponse, OperatorResponses, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.participation_record import Record, is_speculative
-from hourglass.records.verdict import Traceback
+from hourglass.records.tracebacks import Traceback
 from hourglass.workflow.identifiers import Address, Digest, Tick
 from hourglass.workflow.streams.observation_limits import observation_limit
 from messages.retention import min_ttl_s

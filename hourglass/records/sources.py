@@ -24,14 +24,8 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.node_logs import LogLine, find_responses_in_logs
 from hourglass.records.status_answers import known_ticks, merge_attempt_responses, snapshots_for_attempt
 from hourglass.records.stream_health import freshest_health
-from hourglass.records.verdict import (
-    Verdict,
-    add_stream_health,
-    add_tick_verdicts,
-    explain,
-    group_tracebacks,
-    parse_tracebacks,
-)
+from hourglass.records.tracebacks import group_tracebacks, parse_tracebacks
+from hourglass.records.verdict import Verdict, add_stream_health, add_tick_verdicts, explain
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, CurveType, ExecutionId
 

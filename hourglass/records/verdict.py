@@ -5,9 +5,9 @@ A verdict never guesses. If no source has the operators' responses, the cause is
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import Any
 
 from hourglass.certificate.slots import format_round
 from hourglass.certificate.stake_tally import missing_stake
@@ -71,10 +71,6 @@ DIAGNOSES = {
     + RETRY,
 }
 """The advice for each message of the agent's gateway, and of httpx's `raise_for_status`."""
-
-
-MAX_TRACEBACKS = 3
-MAX_SHOWN_FRAMES = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -417,50 +413,3 @@ def advise_on_data_source(exception: str) -> str:
         if match := re.search(pattern, exception):
             return advice.format_map(match.groupdict())
     return ""
-
-
-class Traceback(NamedTuple):
-    """An exception in the author's code, as one operator reported it. The text is untrusted."""
-
-    operator: Address
-    code: str
-    exception: str
-    frames: str
-
-
-def parse_tracebacks(snapshots: Iterable[Mapping[str, Any]]) -> list[Traceback]:
-    """Return the tracebacks in aggregators' snapshots. Aggregators of earlier releases report none."""
-    return [
-        Traceback(Address.parse(entry["operator"]), entry["reason"], entry["detail"], entry["frames"])
-        for snapshot in snapshots
-        for entry in snapshot.get("tracebacks", ())
-    ]
-
-
-def group_tracebacks(
-    verdict: Verdict, reported: Iterable[Traceback], names: Mapping[str, str]
-) -> list[dict[str, Any]]:
-    """Return the most common tracebacks of the operators that the verdict counts as failing, as JSON.
-
-    An operator's last traceback in `reported` is used.
-    """
-    failing = {
-        (miss.operator, miss.problem.code) for part in (verdict, *verdict.ticks) for miss in part.misses
-    }
-    if verdict.stream is not None:
-        failing |= {
-            (Address.parse(absence["operator"]), absence["reason"]) for absence in verdict.stream["absent"]
-        }
-    latest = {found.operator: found for found in reported if (found.operator, found.code) in failing}
-    groups: dict[tuple[str, str], list[str]] = {}
-    for operator, found in latest.items():
-        groups.setdefault((found.frames, found.exception), []).append(names.get(str(operator), str(operator)))
-    common = sorted(groups.items(), key=lambda group: -len(group[1]))[:MAX_TRACEBACKS]
-    return [
-        {
-            "operators": sorted(operators),
-            "frames": frames.splitlines()[-MAX_SHOWN_FRAMES:],
-            "exception": exception,
-        }
-        for (frames, exception), operators in common
-    ]

@@ -13,14 +13,8 @@ from typer.testing import CliRunner
 
 from hourglass.chain.contracts.builds import Build
 from hourglass.cli.app import app
-from hourglass.operations.project.solidity import (
-    LIBRARY,
-    NO_HALT,
-    NO_TABLE_CHECK,
-    SOURCES,
-    find_outdated_contracts,
-    library_files,
-)
+from hourglass.operations.project.outdated_contracts import NO_HALT, NO_TABLE_CHECK, find_outdated_contracts
+from hourglass.operations.project.solidity import LIBRARY, SOURCES, library_files
 
 pytestmark = pytest.mark.processes
 

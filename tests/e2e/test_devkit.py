@@ -26,7 +26,7 @@ from support.projects.devkit_project import (
 )
 from support.waiting import eventually
 
-from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.localnet.anvil import Anvil

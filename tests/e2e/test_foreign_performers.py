@@ -12,7 +12,7 @@ from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, Witnessing
 from support.servers.foreign_performer import command
 
-from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView

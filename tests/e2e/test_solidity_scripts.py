@@ -18,7 +18,8 @@ from support.servers.faulty_endpoint import faulty_endpoint
 
 from agent.performers.reducing import BUILTIN_REDUCERS
 from hourglass import Context, Workflow, at_block, at_time, price_above, price_below
-from hourglass.avs.direct.contracts import ANVIL_ACCOUNTS, deploy_core
+from hourglass.avs.direct.anvil_accounts import ANVIL_ACCOUNTS
+from hourglass.avs.direct.contracts import deploy_core
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.direct import DirectSetup
 from hourglass.certificate.digests import PHASE_DEFINITION_ABI, definition_hash, phase_definition_tuple

@@ -17,7 +17,7 @@ from support.nodes.local_network_driver import (
     Witnessing,
 )
 
-from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.open_tasks import TaskVerified

@@ -13,7 +13,7 @@ from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import ONE_OPERATOR, TWO_OPERATORS, LocalNetworkDriver, Start
 from support.waiting import TIMEOUT_S
 
-from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import open_mailbox

@@ -17,7 +17,7 @@ from golden.stored import DATA
 from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver
 
-from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import CancelExecution

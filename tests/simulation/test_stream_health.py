@@ -25,7 +25,7 @@ from aggregator.node import AggregatorNode
 from aggregator.status.stream_report import MAX_WARNINGS, stream_metrics, stream_warnings
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CancelExecution
-from hourglass.checks.node.checks import check_own_ticks, check_streams
+from hourglass.checks.node.running_node import check_own_ticks, check_streams
 from hourglass.checks.results import Grade, compute_grade
 from hourglass.devtools.bench.distant_network import Distances, DistantNetwork, run_distant_network
 from hourglass.localnet import node_files

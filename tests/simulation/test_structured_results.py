@@ -28,7 +28,9 @@ from hourglass import (
     majority,
     stake_weighted_median,
 )
-from hourglass.cli.workflow.review import as_json, print_review, review_workflow
+from hourglass.cli.workflow.review import review_workflow
+from hourglass.cli.workflow.review_json import as_json
+from hourglass.cli.workflow.review_text import print_review
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import ExecutionId
 

@@ -27,8 +27,8 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF
 from hourglass.extensions.costs.loads import Service
 from hourglass.operations.feeds.bounds import parse_bound_options
-from hourglass.operations.feeds.site import is_unguarded_consumer
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
+from hourglass.operations.feeds.unguarded_consumers import is_unguarded_consumer
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.funding_settings import FundingConfig

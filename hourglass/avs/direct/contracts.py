@@ -1,37 +1,12 @@
-"""Deploys a new state machine with its extensions, and a new registrar, and checks the accounts that control them."""
-
-from collections.abc import Mapping
+"""Deploys a new state machine with its extensions, and a new registrar."""
 
 from hourglass.avs.deployment import AvsSite
 from hourglass.avs.direct.transactions import deploy_anew
 from hourglass.avs.planning.direct import DirectSetup, plan_direct
-from hourglass.chain.endpoints.lag import is_development_node
-from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.operations.payer import Payer
-from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 REGISTRAR = "WorkflowAVSRegistrar"
-
-
-ANVIL_ACCOUNTS = frozenset(
-    map(
-        Address.parse,
-        (
-            "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266",
-            "0x70997970C51812dc3A010C7d01b50e0d17dc79C8",
-            "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC",
-            "0x90F79bf6EB2c4f870365E785982E1f101E93b906",
-            "0x15d34AAf54267DB7D7c367839AAf71A00a2C6A65",
-            "0x9965507D1a55bcC2695C58ba16FB37d819B0A4dc",
-            "0x976EA74026E726554dB657fA54763abd0C3a0aa9",
-            "0x14dC79964da2C08b23698B3D3cc7Ca32193d9955",
-            "0x23618e81E3f5cdF7f54C3d65f7FBc0aBf5B21E8f",
-            "0xa0Ee7A142d267C1f36714E4a8F75612F20a79720",
-        ),
-    )
-)
-"""The addresses of anvil's ten default accounts, whose private keys are publicly known."""
 
 
 async def deploy_core(payer: Payer, setup: DirectSetup, salt: bytes) -> AvsSite:
@@ -49,18 +24,3 @@ async def deploy_core(payer: Payer, setup: DirectSetup, salt: bytes) -> AvsSite:
 async def deploy_registrar(payer: Payer, allocation_manager: Address, avs: Address) -> Address:
     """Deploy the contract through which EigenLayer admits an AVS's operators. Raises ConfigError or ChainError."""
     return await deploy_anew(payer, REGISTRAR, str(allocation_manager), str(avs))
-
-
-async def reject_anvil_accounts(rpc: RpcConnection, accounts: Mapping[str, Address]) -> None:
-    """Reject accounts whose private keys are publicly known, except on a development chain.
-
-    Anyone could take over the funds and roles of such an account. `accounts` maps setting names to addresses. Raises
-    ConfigError(INVALID_CONFIG) or ChainError.
-    """
-    known = {setting: account for setting, account in accounts.items() if account in ANVIL_ACCOUNTS}
-    if not known or await is_development_node(rpc):
-        return
-    listing = ", ".join(f"{setting} ({account})" for setting, account in known.items())
-    raise invalid_config_error(
-        f"These accounts have publicly known keys: {listing}. Use your own accounts on this chain."
-    )

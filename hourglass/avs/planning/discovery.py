@@ -30,7 +30,7 @@ from hourglass.avs.deployment import (
     AvsSite,
     ContractCreation,
 )
-from hourglass.avs.history import LogCache
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.record import Record
 from hourglass.avs.slashing.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, SlasherTerms
 from hourglass.chain.client import EvmChain

@@ -3,13 +3,14 @@
 Certificates are verified against the operator table's keys, because the on-chain verifier rejects a stale table.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from secrets import token_bytes
-from typing import Any, NamedTuple
+from typing import Any
 
-from hourglass.avs.slashing.offences import Kind, Liable, find_excuse, kind_of_result, kinds_of, rule_of
+from hourglass.avs.slashing.offences import Kind, Liable, find_excuse, kind_of_result, rule_of
+from hourglass.avs.slashing.tick_liability import choose_terms
 from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
 from hourglass.certificate import digests
 from hourglass.certificate.certification import AnyTable, signers_of
@@ -33,8 +34,6 @@ from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.feed_events import (
     FeedIdentity,
     FeedValue,
-    find_streams,
-    lower_to_feed,
     read_versions,
     values_in,
 )
@@ -59,8 +58,7 @@ from hourglass.workflow.identifiers import (
     Tick,
     TxHash,
 )
-from hourglass.workflow.streams.latest import StreamFormat, StreamValue
-from hourglass.workflow.streams.series import stream_format_of
+from hourglass.workflow.streams.latest import StreamValue
 
 SUBMISSIONS = (
     "submitPhaseResult(bytes32,uint32,uint32,bytes,bytes)",
@@ -413,44 +411,3 @@ def _find_submissions(data: bytes) -> Iterator[tuple[str, tuple[Any, ...]]]:
         while (start := data.find(selector, start + 1)) >= 0:
             with suppress(ValueError):
                 yield declared.decode_call(data[start:])
-
-
-class TickTerms(NamedTuple):
-    """The terms under which a tick was signed."""
-
-    kind: Kind
-    threshold: BasisPoints
-    phase: PhaseDefinition | None
-
-
-def choose_terms(
-    tick: SubmittedTick, versions: Sequence[RegisteredWorkflow], feed_threshold: BasisPoints | None
-) -> TickTerms:
-    """Return the terms of the definition that a tick signs. `versions` must include the named version, if it exists.
-
-    Forgers choose a proof's version number freely, and an author can register more versions after the offence. Only the
-    signed definition hash is bound by the feed's policy.
-    """
-    signed = tick.proof.signed
-    thresholds: dict[int, BasisPoints] = {}
-    fitting: dict[int, TickTerms] = {}
-    for workflow, phase in find_streams(tick.source, versions):
-        if (kind := kinds_of(phase)[0]) is None:
-            continue
-        thresholds[workflow.version] = phase.consensus_threshold
-        # The metadata of a later release can read as PLAIN, which must not make its honest signers liable.
-        has_format = stream_format_of(phase.metadata) in (signed.format, StreamFormat.PLAIN)
-        if has_format and signed.definition_hash in (b"", workflow.definition_hash):
-            fitting[workflow.version] = TickTerms(kind, phase.consensus_threshold, phase)
-    if not fitting:
-        of_feed = [] if feed_threshold is None else [feed_threshold]
-        return TickTerms(Kind.UNREGISTERED_TICK, min([*thresholds.values(), *of_feed]), None)
-    # An honest agent names a version that fits. Otherwise the strictest counts, so that no later one excuses anybody.
-    chosen = fitting.get(tick.proof.version) or min(
-        fitting.values(), key=lambda terms: (bool(find_excuse(terms.kind, terms.phase)), terms.threshold)
-    )
-    if feed_threshold is None:
-        return chosen
-    last = max(fitting)
-    earlier = (threshold for version, threshold in thresholds.items() if version <= last)
-    return chosen._replace(threshold=lower_to_feed(chosen.threshold, feed_threshold, earlier))

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field
 from math import ceil
 
-from hourglass.avs.history import LogCache
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.networks import stake_settings
 from hourglass.avs.slashing.slasher import Exposure, Slash, SlashingScope, list_exposures
 from hourglass.chain.block_time import estimate_span_start_block, measure_block_time_s

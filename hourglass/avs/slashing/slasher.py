@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
-from hourglass.avs.history import LogCache, LogHistory
+from hourglass.avs.history import LogHistory
+from hourglass.avs.log_cache import LogCache
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import builds_of

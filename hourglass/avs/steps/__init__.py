@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.deployment import AvsDeployment
 from hourglass.avs.planning.changes import AvsStep, Change, Note
-from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, own_tables, ownership, resets
+from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, own_tables, ownership, resets, slashing
 
 STEPS: tuple[AvsStep, ...] = (
     contracts.deploy_contracts,
@@ -14,9 +14,9 @@ STEPS: tuple[AvsStep, ...] = (
     contracts.configure_state_machine,
     fees.configure_fees,
     eigenlayer.publish_metadata,
-    eigenlayer.configure_slasher,
+    slashing.configure_slasher,
     eigenlayer.create_operator_sets,
-    eigenlayer.connect_slasher,
+    slashing.connect_slasher,
     eigenlayer.admit_operators,
     eigenlayer.request_tables,
     own_tables.create_first_tables,

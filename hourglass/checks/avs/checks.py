@@ -15,12 +15,8 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.checks.avs.destinations import check_handovers, check_takeovers
-from hourglass.checks.avs.roles import (
-    check_contract_roles,
-    check_delays,
-    check_eigenlayer_roles,
-    check_slashing,
-)
+from hourglass.checks.avs.roles import check_contract_roles, check_delays, check_eigenlayer_roles
+from hourglass.checks.avs.slashing import check_slashing
 from hourglass.checks.avs.stake import StakeChecks
 from hourglass.checks.avs.workflows import (
     check_confirmations,

@@ -19,7 +19,7 @@ from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
 from hourglass.chain.tables.stored import VerifierAtBlock
-from hourglass.checks.avs.roles import (
+from hourglass.checks.avs.slashing import (
     describe_keyed_forgery,
     describe_tolerances,
     find_free_forgery,

@@ -16,7 +16,7 @@ from hourglass.checks.results import CheckResult, fails, passes, unclear, warns
 from hourglass.checks.verifier_tables import read_feed_trust
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_of
 from hourglass.extensions.schedules.contracts.client import open_schedules
-from hourglass.operations.feeds.site import REMEDY, RISK
+from hourglass.operations.feeds.unguarded_consumers import REMEDY, RISK
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import NetworkReader
 from hourglass.operations.policies.causes import objection_to_starter, warning_about_starter

@@ -1,28 +1,16 @@
-"""Checks each chain's RPC endpoints, contracts and feeds, and a destination's operator table and aggregator account.
-
-It also checks the local clock. The protocol uses chain time, but TLS certificates and logs depend on the local clock.
-"""
+"""Checks a chain's RPC endpoints, and the state machine that they serve."""
 
 import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 
 from aggregator.config import AggregatorConfig
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.roles import Role
-from hourglass.avs.transporter import find_late_root
-from hourglass.bus.node_health import inspect_server
-from hourglass.chain.client import EvmChain
 from hourglass.chain.config import (
-    AgentChainConfig,
-    ChainConfig,
     ConnectionConfig,
     EndpointConfig,
-    OtherChainConfig,
-    WatchedChainConfig,
-    destinations_of,
 )
 from hourglass.chain.encoding import decoding
 from hourglass.chain.endpoints.lag import check_lag
@@ -33,23 +21,11 @@ from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.chain.port import Block
 from hourglass.chain.reading.history_probes import keeps_logs_since_deployment
 from hourglass.chain.tasks.mailbox import open_mailbox
-from hourglass.chain.transactions.account import open_account
-from hourglass.checks.contracts import find_consumers
-from hourglass.checks.node.account import cost_of_result, evaluate_balance
+from hourglass.checks.node.clock import read_bus_time
 from hourglass.checks.node.resources import NodeResources, ResourceUnavailableError
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
-from hourglass.checks.table_supply import grade_late_root
-from hourglass.checks.verifier_tables import TrustedSet, check_trusted_set, read_feed_trust
-from hourglass.errors import BusError, ChainError, ConfigError, HourglassError
-from hourglass.extensions.delivery.contracts.remote_deliveries import (
-    EvmRemoteDeliveries,
-    open_remote_deliveries,
-)
-from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.delivery.contracts.reports_port import receiver_limits
+from hourglass.errors import ChainError, ConfigError, HourglassError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
-from hourglass.workflow.identifiers import Address
-from messages.node_permissions import STREAM_NAMES
 
 SLOW_LATENCY_S = 1.0
 """The endpoint latency above which the check warns. An agent makes several RPC requests before each signature."""
@@ -61,13 +37,6 @@ NO_SUBSCRIPTION_ADVICE = (
 
 LATENCY_SAMPLES = 3
 """Number of latency samples. The fastest is used, so that local load is not mistaken for a slow endpoint."""
-
-
-MAX_CLOCK_SKEW_S = 15.0
-"""The maximum tolerated clock skew relative to the head block or the bus server."""
-MAX_HEAD_AGE_S = 120.0
-"""The head block age above which the check warns. Matches the threshold of the chain lag alert."""
-STALE_HEAD_ADVICE = "Compare the endpoint with another, and this machine's clock with NTP."
 
 
 @dataclass(frozen=True, slots=True)
@@ -263,148 +232,3 @@ async def check_aggregator_allowlisted(resources: NodeResources) -> AsyncIterato
     else:
         seen = f"The contract does not list {node_address}: agents refuse its proposals."
         yield fails(seen, Reason.AGGREGATOR_UNLISTED)
-
-
-async def check_destination_chains(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check each destination chain in the `chains` setting.
-
-    The worst possible status is `FAILS`, never `STOPS`, because the node can still work on other chains.
-    """
-    destinations = resources.network_settings.chains
-    if not destinations:
-        return
-    source_chain = resources.chain.get()
-    checked = await asyncio.gather(
-        *(_check_chain(resources, source_chain, config) for config in destinations)
-    )
-    for config, results in zip(destinations, checked, strict=True):
-        for result in results:
-            verdict = CheckStatus.FAILS if result.verdict is CheckStatus.STOPS else result.verdict
-            about = ", ".join(filter(None, (f"chain {config.chain_id}", result.about)))
-            yield replace(result, verdict=verdict, about=about)
-
-
-async def _check_chain(
-    resources: NodeResources, source_chain: EvmChain, entry: AgentChainConfig | WatchedChainConfig
-) -> list[CheckResult]:
-    if entry.deliveries is None:
-        return await _check_connection(resources, entry)
-    (config,) = destinations_of([entry])
-    node = resources.network_settings
-    settings = config.to_chain_config()
-    results = await _check_connection(resources, settings)
-    if any(result.verdict is CheckStatus.STOPS for result in results):
-        return results
-    try:
-        async with open_remote_deliveries(settings) as remote:
-            results += await _check_transporter(remote)
-            results.append(await check_remote_deliveries(source_chain, remote, node.chain))
-            if isinstance(node, AggregatorConfig) and isinstance(config, OtherChainConfig):
-                account = (await open_account(config.key or node.key)).address
-                balance = await remote.chain.balance(account)
-                (quote, gas) = await cost_of_result(remote.chain)
-                results.append(replace(evaluate_balance(balance, quote, gas, settings), about=str(account)))
-                await remote.chain.check_sending()
-    except HourglassError as error:
-        result = CheckResult.from_error(error, CheckStatus.FAILS)
-        results.append(replace(result, seen=result.seen.removeprefix(f"Chain {config.chain_id}: ")))
-    return results
-
-
-async def _check_transporter(remote: EvmRemoteDeliveries) -> list[CheckResult]:
-    terms = await remote.read_config()
-    if (root := await find_late_root(remote.chain, terms.verifier)) is None:
-        return []
-    return [grade_late_root(root.under_limits([receiver_limits(terms.limits).max_age_s]))]
-
-
-async def _check_connection(resources: NodeResources, config: ConnectionConfig) -> list[CheckResult]:
-    results = await check_endpoints(resources, config)
-    if any(result.verdict is CheckStatus.STOPS for result in results):
-        return results
-    try:
-        found = await endpoint_needs(resources).probe_other_chain(config)
-    except HourglassError as error:
-        return [*results, CheckResult.from_error(error, CheckStatus.UNKNOWN)]
-    return results + [warns(shortfall.seen, shortfall.reason, shortfall.advice) for shortfall in found]
-
-
-async def check_remote_deliveries(
-    source_chain: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
-) -> CheckResult:
-    """Check that `RemoteDeliveries` accepts this network's reports and has a valid table. Raises ChainError."""
-    terms = await remote.read_config()
-    reports = await open_reports(source_chain, config)
-    if reports is None or (terms.source_chain, terms.reports) != (source_chain.chain_id, reports.address):
-        message = f"{remote.address} accepts reports of {terms.reports} on chain {terms.source_chain}."
-        advice = "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network file."
-        return fails(message, Reason.CONTRACT_MISSING, advice)
-    return await check_trusted_set(
-        source_chain,
-        TrustedSet(remote.chain, terms.verifier, terms.operator_set, receiver_limits(terms.limits)),
-    )
-
-
-async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check that the aggregator's stream feeds have valid operator tables.
-
-    Only feeds of the workflow creators listed in the `feeds_of` setting are checked. Feeds on chains that are not
-    configured are skipped.
-    """
-    settings = resources.settings
-    if not isinstance(settings, AggregatorConfig) or not settings.feeds_of:
-        return
-    source_chain = resources.chain.get()
-    consumers = await find_consumers(
-        source_chain, settings.chain, {Address.parse(text) for text in settings.feeds_of}
-    )
-    async with AsyncExitStack() as stack:
-        chains = {int(source_chain.chain_id): source_chain}
-        for config in settings.chains:
-            chains[config.chain_id] = (
-                await stack.enter_async_context(open_remote_deliveries(config.to_chain_config()))
-            ).chain
-        for chain_id, address in consumers:
-            about = f"{address} on chain {chain_id}"
-            try:
-                if chain_id in chains and (trusted := await read_feed_trust(chains[chain_id], address)):
-                    yield replace(await check_trusted_set(source_chain, trusted), about=about)
-            except HourglassError as error:
-                yield CheckResult.from_error(error, CheckStatus.FAILS, about)
-
-
-async def check_clock(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Compare the local clock with the head block's timestamp and with the bus server's clock."""
-    chain = resources.chain.get()
-    now = time.time()
-    server_at = await read_bus_time(resources)
-    head = await chain.head()
-    result = evaluate_clock(now, float(head.timestamp), server_at)
-    if result.verdict is CheckStatus.WARNS and result.reason is None:
-        with suppress(ChainError):
-            await chain.check_lag(head, now)
-            # A local chain mines on demand, so an old head block is normal.
-            result = passes("No newer block is due.")
-    yield result
-
-
-async def read_bus_time(resources: NodeResources) -> float | None:
-    """Return the bus server's Unix time, or None if the server is unreachable."""
-    with suppress(ResourceUnavailableError, BusError):
-        return (await inspect_server(resources.bus.get(), STREAM_NAMES)).clock
-    return None
-
-
-def evaluate_clock(now: float, block_at: float, server_at: float | None) -> CheckResult:
-    """Evaluate the local time against the head block's and the bus server's. All arguments are Unix times."""
-    if server_at is not None and abs(server_at - now) > MAX_CLOCK_SKEW_S:
-        direction = "behind" if server_at > now else "ahead of"
-        message = f"This clock is {abs(server_at - now):.0f} s {direction} the bus server's."
-        return warns(message, Reason.CLOCK_WRONG)
-    if block_at - now > MAX_CLOCK_SKEW_S:
-        message = f"This clock is {block_at - now:.0f} s behind the newest block."
-        return warns(message, Reason.CLOCK_WRONG)
-    if now - block_at > MAX_HEAD_AGE_S:
-        message = f"The newest block is {now - block_at:.0f} s old: the endpoint has stopped, or this clock is ahead."
-        return warns(message, advice=STALE_HEAD_ADVICE)
-    return passes(f"The newest block is {max(0.0, now - block_at):.0f} s old.")

@@ -9,8 +9,8 @@ from hourglass.chain.contracts.roles import ROLES, logs_since_start, role_holder
 from hourglass.chain.executions.dismissals import is_dismissal
 from hourglass.cli.admin.operations import cancel, execute, operations
 from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import YesOption, require_consent
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.operations.admin.roles import describe_account, set_paused, set_role, set_starter

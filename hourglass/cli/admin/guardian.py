@@ -4,7 +4,9 @@ from typing import Annotated
 
 import typer
 
-from hourglass.avs.history import LogCache, LogHistory, find_proposals
+from hourglass.avs.history import LogHistory
+from hourglass.avs.log_cache import LogCache
+from hourglass.avs.proposals import find_proposals
 from hourglass.chain.block_time import first_block_since
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.timelock import Timelock

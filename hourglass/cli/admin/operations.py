@@ -5,14 +5,15 @@ from typing import Annotated
 
 import typer
 
-from hourglass.avs.history import LogCache, LogHistory
+from hourglass.avs.history import LogHistory
+from hourglass.avs.log_cache import LogCache
 from hourglass.chain.block_time import first_block_since
 from hourglass.chain.contracts.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import AdminSite, payer_on
 from hourglass.cli.common.arguments import chain_option, parse_address_argument, parse_since
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import YesOption, require_consent
 from hourglass.cli.common.pending_check import CheckOption, require_complete_view
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note

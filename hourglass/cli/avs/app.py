@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment
-from hourglass.avs.history import LogCache
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.planning.discovery import open_deployment
 from hourglass.checks.results import Grade
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
@@ -16,8 +16,9 @@ from hourglass.cli.avs.join import join
 from hourglass.cli.avs.leave import leave
 from hourglass.cli.avs.rehearse import rehearse
 from hourglass.cli.common.arguments import KeyPassword, duration_option
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, YesOption, print_wrapped, require_consent, show_record
+from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.cli.common.sending import TerminalProgress

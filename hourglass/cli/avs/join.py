@@ -14,8 +14,9 @@ from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.roles import Role
 from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
+from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext, SafeFolderOption, SafeOption
-from hourglass.cli.common.output import Format, Output, YesOption, print_wrapped, show_record
+from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.loading import load_settings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -135,8 +136,8 @@ async def join(
     check_invitation(invitation)
     given = Given(rpc_url, stake_rpc_url, key, password_file)
     if role is not Role.operator:
-        from hourglass.cli.avs.join_run import join_as_party
         from hourglass.cli.avs.party_folder import PartyFolder
+        from hourglass.cli.avs.party_run import join_as_party
 
         place = PartyFolder(
             (folder if _is_given("folder") else Path(role.value)).absolute(), invitation, role

@@ -7,7 +7,8 @@ import typer
 
 from hourglass.cli.avs.join import OperatorContext
 from hourglass.cli.common.arguments import KeyPassword
-from hourglass.cli.common.output import Format, YesOption, print_rows, print_wrapped, show_record
+from hourglass.cli.common.confirmation import YesOption
+from hourglass.cli.common.output import Format, print_rows, print_wrapped, show_record
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.safe_mode import add_caveat, is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error

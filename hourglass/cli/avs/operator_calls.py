@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from hourglass.avs.membership.joining import OperatorCall, send_operator_calls
 from hourglass.avs.networks import BUILT_IN
-from hourglass.cli.common.output import require_consent
+from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.operations.payer import Payer

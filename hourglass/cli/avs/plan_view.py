@@ -9,8 +9,9 @@ from hourglass.avs.applying import SentChange, UnsignedBatch, Wait, next_turn
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.networks import TRANSPORTER_WARNING
 from hourglass.avs.planning.changes import Change
-from hourglass.avs.planning.costs import estimate_costs, list_permanent_choices
+from hourglass.avs.planning.costs import estimate_costs
 from hourglass.avs.planning.discovery import list_modules
+from hourglass.avs.planning.permanent_choices import list_permanent_choices
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import AvsPlan, make_plan
 from hourglass.avs.steps.fees import describe_newer_vault

@@ -15,7 +15,8 @@ from typing import Any
 
 import typer
 
-from hourglass.cli.common.network import find_network, is_trusted_network
+from hourglass.cli.common.network import find_network
+from hourglass.cli.common.network_trust import is_trusted_network
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 

@@ -1,4 +1,4 @@
-"""Prints command output as tables or JSON, and asks for confirmation of a change that is hard to undo.
+"""Prints command output as tables or JSON.
 
 This module avoids Rich, whose import takes a tenth of a short command's run time. `screen.py` has the Rich-based
 output.
@@ -19,11 +19,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.cli.common.exit_codes import Exit
 from hourglass.common.terminal_text import sanitize_for_terminal
-from hourglass.operations.safe_mode import is_for_safe
-
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 
 
 class Format(Enum):
@@ -180,20 +176,3 @@ def _wrap_lines(text: str, width: int) -> list[str]:
     width = max(width, 1)
     lines = [wrap(line, width, break_long_words=False, break_on_hyphens=False) for line in text.splitlines()]
     return [sanitize_for_terminal(part) for line in lines for part in line]
-
-
-def require_consent(question: str, yes: bool) -> None:
-    """Prompt for confirmation on the terminal, unless `yes` is set or a Safe's owners will confirm.
-
-    Exits with code 1 if the user declines, and with code 2 if stdin is not a terminal.
-    """
-    if yes or is_for_safe():
-        return
-    if not sys.stdin.isatty():
-        print_error(
-            "Nothing was changed: confirmation requires a terminal. → Run the command again with --yes."
-        )
-        raise typer.Exit(Exit.USAGE)
-    if not typer.confirm(question, err=True):
-        typer.echo("Nothing was changed.", err=True)
-        raise typer.Exit(Exit.FAILED)

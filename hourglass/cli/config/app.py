@@ -1,19 +1,13 @@
 """`hourglass config`: shows a node's effective settings with their sources, and prints settings schemas."""
 
-import ast
-import inspect
 import json
 import os
 from collections.abc import Iterator
-from itertools import pairwise
 from pathlib import Path
-from types import ModuleType
 from typing import Annotated, Any
 
 import typer
 from pydantic import BaseModel
-from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
-from pydantic_core import core_schema
 from rich.table import Column, Table
 from rich.text import Text
 
@@ -22,6 +16,7 @@ from hourglass.cli.common.node_options import ConfigFile
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output, print_rows, show_record
 from hourglass.cli.common.screen import Screen, out, print_note
 from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
+from hourglass.cli.config.json_schema import build_schema
 from hourglass.settings.loading import check_settings, read_raw_node_settings
 from hourglass.settings.model_fields import (
     SettingPath,
@@ -31,7 +26,6 @@ from hourglass.settings.model_fields import (
 )
 from hourglass.settings.node_type import NodeType
 from hourglass.settings.raw_settings import FileLocation, RawSettings
-from hourglass.settings.types import StrictModel
 
 EMPTY_VALUE_LABELS = {"null": "none", "[]": "empty", "{}": "empty"}
 
@@ -139,63 +133,3 @@ def _format_value(value: object) -> str:
         return value
     written = json.dumps(value)
     return EMPTY_VALUE_LABELS.get(written, written)
-
-
-def build_schema(kind: SettingsKind) -> dict[str, Any]:
-    """Build the JSON schema that editors use to complete and validate this type of settings file."""
-    schema = load_settings_model(kind).model_json_schema(schema_generator=_SchemaGenerator)
-    return {"$schema": _SchemaGenerator.schema_dialect, **schema}
-
-
-def setting_descriptions(model: type[BaseModel]) -> dict[str, str]:
-    """Return the docstring of each documented setting in a section, by setting name."""
-    from aggregator.config import PaceConfig
-    from aggregator.timing import TimingConfig
-
-    if model is PaceConfig:
-        # PaceConfig mirrors the fields of Pace, where they are documented.
-        return attribute_docstrings(TimingConfig)
-    descriptions: dict[str, str] = {}
-    for base in reversed(model.__mro__):
-        if issubclass(base, StrictModel):
-            descriptions |= attribute_docstrings(base)
-    return descriptions
-
-
-class _SchemaGenerator(GenerateJsonSchema):
-    """A schema generator that adds the settings' docstrings as descriptions and omits redundant titles."""
-
-    def field_title_should_be_set(self, schema: Any) -> bool:
-        return False
-
-    def model_schema(self, schema: core_schema.ModelSchema) -> JsonSchemaValue:
-        found = super().model_schema(schema)
-        model = schema["cls"]
-        found.pop("title", None)
-        found["description"] = collapse_to_one_line(model.__doc__)
-        for name, description in setting_descriptions(model).items():
-            if name in found["properties"]:
-                found["properties"][name]["description"] = description
-        return found
-
-
-def attribute_docstrings(owner: ModuleType | type) -> dict[str, str]:
-    """Return the attribute docstrings of a class or module by name, each collapsed to one line."""
-    body = ast.parse(inspect.getsource(owner)).body
-    match body:
-        case [ast.ClassDef(body=inside)]:
-            body = inside
-    docstrings = {}
-    for statement, following in pairwise(body):
-        match statement, following:
-            case (
-                ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)),
-                ast.Expr(ast.Constant(str(text))),
-            ):
-                docstrings[name] = collapse_to_one_line(text)
-    return docstrings
-
-
-def collapse_to_one_line(text: str | None) -> str:
-    """Collapse a docstring to a single line."""
-    return " ".join((text or "").split())

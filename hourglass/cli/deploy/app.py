@@ -1,4 +1,4 @@
-"""`hourglass deploy`: deploys consumer and extension contracts and upgrades the state machine.
+"""`hourglass deploy`: lists the group's commands, and deploys consumer and extension contracts.
 
 No Solidity toolchain is required.
 """
@@ -6,18 +6,11 @@ No Solidity toolchain is required.
 import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from shlex import quote
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import EndpointConfig, OtherChainConfig
-from hourglass.chain.contracts.upgrades import Implementation, UpgradePlan, plan_upgrade
-from hourglass.chain.endpoints.advice import with_error_advice
-from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
-from hourglass.chain.endpoints.urls import RPC_URL
-from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.cli.common.arguments import (
     DeployOnChain,
     FeedDescription,
@@ -26,8 +19,8 @@ from hourglass.cli.common.arguments import (
     resolve_workflow,
 )
 from hourglass.cli.common.completion import complete_workflows
+from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, YesOption, require_consent
 from hourglass.cli.common.policy_options import (
     ConnectOption,
     InputOption,
@@ -39,27 +32,21 @@ from hourglass.cli.common.policy_options import (
     parse_policy,
     require_policy_for,
 )
-from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.screen import print_note, print_warning
-from hourglass.cli.common.sending import create_payer
+from hourglass.cli.common.screen import print_note
+from hourglass.cli.deploy.adapters import execution_cover, load_pricer
 from hourglass.cli.deploy.consumers import ConsumedWorkflow, print_deployment, select_site
+from hourglass.cli.deploy.other_chains import remote_deliveries
 from hourglass.cli.deploy.policy import deploy_policy
 from hourglass.cli.deploy.stream_feed import DecimalsOption, key_adapter, keyed_feed, stream_feed
-from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
+from hourglass.cli.deploy.upgrade import upgrade
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
-from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.operations.admin.upgrading import Upgrade, apply_upgrade, choose_upgrader
 from hourglass.operations.deploying.extensions import (
     ExtensionDeployment,
     deploy_deliveries,
-    deploy_execution_cover,
-    deploy_load_pricer,
     deploy_releases,
     deploy_reports,
     deploy_schedules,
 )
-from hourglass.operations.deploying.remote_deliveries import choose_remote_trust, deploy_remote_deliveries
 from hourglass.operations.feeds.bounds import parse_bound_options, parse_period
 from hourglass.operations.feeds.consumers import (
     ConsumerDeployer,
@@ -73,8 +60,6 @@ from hourglass.operations.project.contracts import DeployOptions
 from hourglass.operations.project.settings import require_project
 from hourglass.settings.abi_values import build_calldata
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import ZERO_ADDRESS, OperatorSetId
-from hourglass.workflow.percentages import parse_threshold
 
 app = typer.Typer()
 
@@ -89,8 +74,6 @@ ConsumedWorkflowArgument = Annotated[
         autocompletion=complete_workflows,
     ),
 ]
-
-RPC_TIMEOUT_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,227 +118,6 @@ class PolicyArguments:
         address = parse_policy(chain_id, self.policy)
         payload = None if self.payload == ANY_INPUT else parse_payload(self.payload)
         return PolicyOptions(address, self.phase, payload, self.connect, max_age_s)
-
-
-async def load_pricer(
-    context: AccountContext,
-    floor: Annotated[str, typer.Option(help="The price per phase when no phases are open, such as 0.001.")],
-    ceiling: Annotated[str, typer.Option(help="The maximum price per phase.")],
-    busy: Annotated[
-        int,
-        typer.Option(
-            min=1,
-            help="The sustained number of open phases at which the price reaches --ceiling.",
-            metavar="PHASES",
-        ),
-    ] = 100,
-    gas: Annotated[
-        int,
-        typer.Option(
-            min=0,
-            help="The gas per result submission that the price must cover. Ignored if the vault charges gas at cost.",
-        ),
-    ] = 400_000,
-    charge: Annotated[
-        bool,
-        typer.Option(
-            "--charge", help="Make the fee vault use the pricer. The account must be a fee manager."
-        ),
-    ] = False,
-) -> None:
-    """Deploy a dynamic pricing contract that raises prices while operators are busy.
-
-    An open phase raises the price only after 10 to 20 minutes. Starting executions and cancelling them at once
-    therefore has no effect. Amounts are in the fee vault's currency, which is ether or a token. With an earlier vault,
-    which pays for gas out of the fee, the price also rises while gas is expensive.
-    """
-    payer = await context.payer()
-    pricer = await deploy_load_pricer(payer, floor, ceiling, busy, gas, charges=charge)
-    fields: dict[str, Any] = {"load pricer": str(pricer.address), "fee vault": str(pricer.vault)}
-    context.show_record(fields | {"a phase costs now": pricer.phase_price, "gas used": pricer.gas_used})
-    if not charge:
-        print_note(
-            "→ The fee vault does not use this pricer yet: a fee manager must run the same command with "
-            "--charge."
-        )
-
-
-async def execution_cover(context: AccountContext) -> None:
-    """Deploy the insurance contract that `hourglass cover` uses.
-
-    The contract only reads from the state machine. No settings need to change.
-    """
-    payer = await context.payer()
-    deployed = await deploy_execution_cover(payer)
-    fields = {"execution cover": str(deployed.address), "state machine": str(payer.chain.state_machine)}
-    context.show_record(fields | {"gas used": deployed.gas_used})
-
-
-async def remote_deliveries(
-    context: AccountContext,
-    rpc_url: Annotated[str, typer.Argument(metavar="URL", help="An RPC endpoint of the destination chain.")],
-    operator_set: Annotated[
-        int, typer.Option(min=0, help="The operator set whose signatures the contract accepts.")
-    ],
-    threshold: Annotated[
-        str, typer.Option(help="The share of the operator set's stake that must sign, such as 66.67%.")
-    ] = "66.67%",
-    avs: Annotated[
-        str | None, typer.Option(help="The operator set's AVS. Default: the state machine's AVS.")
-    ] = None,
-    min_stake: Annotated[
-        int | None,
-        typer.Option(
-            min=1,
-            max=2**256 - 1,
-            help="The contract rejects operator tables with less total stake, in the table's units. "
-            "Default: half of the current stake.",
-        ),
-    ] = None,
-    max_table_age: Annotated[
-        str, typer.Option(help="The maximum age of an operator table that the contract accepts; at most 13d.")
-    ] = f"{DEFAULT_TABLE_AGE_S // DAY_S}d",
-) -> None:
-    """Deploy the contract that delivers results to consumer contracts on a destination chain.
-
-    The account needs ether on the destination chain. These trust parameters are immutable: this state machine's Reports
-    contract, the operator set, the threshold, the minimum stake, the maximum table age, and EigenLayer's certificate
-    verifier, which has the same address on every chain.
-    """
-    source_chain = await context.chain()
-    reports_contract = await open_reports(source_chain, context.network.chain)
-    if reports_contract is None:
-        raise invalid_config_error(
-            f"{context.network_file_path} has no `chain.reports`: run `hourglass deploy reports` first."
-        )
-    threshold_bps = parse_threshold(threshold, "--threshold")
-    avs_address = (
-        parse_address_argument(avs)
-        if avs
-        else (await source_chain.view(source_chain.machine, source_chain.state_machine, "avs"))[0]
-    )
-    key = OperatorSetId(avs_address, operator_set)
-    trust = await choose_remote_trust(
-        source_chain, reports_contract.address, key, threshold_bps, min_stake, max_table_age, context.progress
-    )
-    payer = await _connect_payer(context, rpc_url)
-    deployed = await deploy_remote_deliveries(payer, trust, rpc_url)
-    fields = {
-        "chain id": payer.chain.chain_id,
-        "deliveries": str(deployed.address),
-        "operator set": f"{avs_address}/{operator_set}",
-        "threshold": f"{threshold_bps / 100:g} %",
-        "min stake": str(trust.limits.min_stake),
-        "max table age": f"{trust.limits.max_table_age_s / DAY_S:g} days",
-        "gas used": deployed.gas_used,
-    }
-    context.show_record(fields)
-    entry = f'{{chain_id: {payer.chain.chain_id}, rpc_url: "…", deliveries: "{deployed.address}"}}'
-    print_note(
-        f"→ Add this to `chains` in {context.network_file_path}, and in the settings of every aggregator: {entry}"
-    )
-
-
-async def _connect_payer(context: Context, rpc_url: str) -> Payer:
-    """Connect the command's account to an RPC endpoint, which may serve any chain."""
-    RPC_URL.require(rpc_url, "URL is not a valid RPC endpoint")
-    with with_error_advice(lambda _: "Check the URL argument, and that the endpoint is up."):
-        async with open_endpoint(EndpointConfig(rpc_url), RPC_TIMEOUT_S) as rpc:
-            chain_id = await chain_id_of(rpc)
-    chain_config = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
-    remote = await context.enter_resource(
-        open_remote_deliveries(chain_config.to_chain_config(), monotonic=True)
-    )
-    return create_payer(context.account, remote.chain, context.network, context.progress, chain_config)
-
-
-async def upgrade(
-    context: AccountContext,
-    to: Annotated[
-        str | None,
-        typer.Option(
-            "--to",
-            metavar="ADDRESS",
-            help="The address of an already deployed implementation, such as the previous one. Default: "
-            "this release's implementation.",
-        ),
-    ] = None,
-    yes: YesOption = False,
-) -> None:
-    """Upgrade the state machine to this release, or roll back to an earlier implementation.
-
-    First shows what changes, what is preserved, and the cost. If a timelock has the upgrade role, the first run
-    schedules the upgrade, and a run after the delay executes it. If the role belongs to another account, the command
-    deploys the new implementation and prints the call for that account to send.
-    """
-    target = None if to is None else parse_address_argument(to)
-    command = "hourglass deploy upgrade"
-    command += "" if context.explicit_file is None else f" --network {quote(str(context.explicit_file))}"
-    payer = await context.payer()
-    chain = payer.chain
-    plan = await await_with_progress(
-        "Reading the state machine's roles and upgrades", plan_upgrade(chain, target)
-    )
-    fields: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
-    if plan.then is None:
-        fields["implementation"] = _format_implementation(plan.now)
-        context.show_record(fields | _rollback_fields(command, plan.former))
-        print_note("The state machine already runs this implementation. Nothing was sent.")
-        return
-    own_upgrader = await choose_upgrader(payer, plan)
-    is_upgrader = own_upgrader is not None
-    fields |= {
-        "implementation now": _format_implementation(plan.now),
-        "implementation then": _format_implementation(plan.then),
-        "storage": f"compatible: {plan.then.version} reads what {plan.now.version} has stored",
-        "stays": "address, workflows, executions, roles, aggregators, fee vault, deliveries, schedules",
-        "may upgrade": "\n".join(map(str, plan.upgraders)),
-        "cost": await _estimate_cost(chain, plan),
-    }
-    if context.output is Format.table:
-        context.show_record(fields)
-        fields = {}
-    if is_upgrader or plan.missing:
-        require_consent(
-            "Upgrade the state machine?" if is_upgrader else "Deploy the new implementation?", yes
-        )
-    fields |= _upgrade_fields(await apply_upgrade(payer, plan, own_upgrader))
-    context.show_record(fields | _rollback_fields(command, plan.now))
-    if plan.is_irreversible:
-        print_warning(
-            "A rollback is possible only until the new version stores data, such as a result, because "
-            f"{plan.now.version} cannot read that data."
-        )
-
-
-def _format_implementation(implementation: Implementation) -> str:
-    return f"{implementation.address} (version {implementation.version})"
-
-
-async def _estimate_cost(chain: EvmChain, plan: UpgradePlan) -> str:
-    gas = await plan.estimate_total_gas(chain)
-    quote = await chain.fees()
-    price = quote.base_fee_wei + quote.priority_fee_wei
-    return (
-        f"about {format_units(gas * price, ETHER_DECIMALS, 3)} ether: {gas:,} gas at {format_gwei(price, 3)}"
-    )
-
-
-def _upgrade_fields(applied: Upgrade) -> dict[str, Any]:
-    if (step := applied.step) is None:
-        return {
-            "to do": f"Send this call from {applied.upgrader}, then run the command again to verify the upgrade.",
-            "to": str(applied.call.to),
-            "value": 0,
-            "data": "0x" + applied.call.data.hex(),
-        }
-    if not step.is_done or (receipt := step.receipt) is None:
-        return step.fields()
-    return {"upgraded in block": receipt.block, "transaction": "0x" + receipt.tx_hash.hex()}
-
-
-def _rollback_fields(command: str, former: Implementation | None) -> dict[str, str]:
-    return {} if former is None else {"way back": f"{command} --to {former.address}"}
 
 
 @app.command(name="price-feed")

@@ -12,30 +12,21 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.avs.direct.local_tables import MAILBOX, read_hook_and_sla, submit_task
-from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.encoding.decoding import decode_log
-from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.devkit import deployment, releasing, running
-from hourglass.cli.devkit.accounts import open_context_payer
+from hourglass.cli.devkit import deployment, releasing, supervisor
 from hourglass.cli.devkit.call import parse_call
 from hourglass.cli.devkit.context import (
-    TASK_MAILBOX,
-    DevkitContext,
-    ProjectSettings,
     load_settings_by_name,
     read_context,
     read_l2_chain_id,
 )
-from hourglass.cli.devkit.deployment import executor_set, write_network
+from hourglass.cli.devkit.deployment import write_network
 from hourglass.cli.devkit.operator_sets import operator_registrations as registrations_of
 from hourglass.cli.devkit.operator_sets import operator_sets as sets_of
+from hourglass.cli.devkit.tasks import run_task
 from hourglass.cli.devkit.template import adopt_project, write_template
-from hourglass.operations.payer import Payer
 from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address
 
 app = typer.Typer()
 
@@ -45,9 +36,6 @@ ContextName = Annotated[
 ]
 DEVNET = "devnet"
 PYTEST_NO_TESTS_EXIT_CODE = 5
-POLL_S = 0.5
-GRACE_S = 15.0
-"""Extra time to wait after the task's deadline, so that the result's transaction can be mined."""
 RECIPE = """\
 devkit avs create --template-url {url} --template-version {tag} my-avs
 cd my-avs
@@ -122,13 +110,13 @@ def run(
     ] = None,
 ) -> None:
     """Run the context's agents and aggregators until Ctrl-C."""
-    raise typer.Exit(running.start_supervised(context))
+    raise typer.Exit(supervisor.start_supervised(context))
 
 
 @app.command(hidden=True)
 def supervise() -> None:
     """Run the nodes for `hourglass devkit run` until stdin closes."""
-    asyncio.run(running.supervise())
+    asyncio.run(supervisor.supervise())
 
 
 @app.command()
@@ -209,68 +197,3 @@ def _run(*command: str, fine: tuple[int, ...] = (0,)) -> None:
 def _print_json(result: dict[str, Any]) -> None:
     """Print a script's result as JSON. Scripts must write nothing else to stdout."""
     typer.echo(json.dumps(result))
-
-
-async def run_task(
-    context: DevkitContext, project: ProjectSettings, payload: bytes
-) -> tuple[dict[str, Any], Exit]:
-    """Create a task and wait for its result until the task's deadline has passed.
-
-    Returns the JSON output and the exit code. Raises ConfigError or ChainError.
-    """
-    mailbox = context.task_mailbox
-    if mailbox is None:
-        raise invalid_config_error(
-            f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
-            "chain that has EigenLayer's TaskMailbox, or with workflow.verifier set to `local`."
-        )
-    operator_set = executor_set(context, project)
-    async with open_context_payer(context.chains.l2, context.app_private_key, "app_private_key") as payer:
-        sent = await submit_task(payer, mailbox, operator_set, payload)
-        receipt = await payer.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
-        (created,) = _decode_events("TaskCreated", receipt["logs"], mailbox)
-        task_hash = "0x" + created["taskHash"].hex()
-        print_note(f"Task {task_hash} was created. Waiting for its result.")
-        # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
-        _, sla_s = await read_hook_and_sla(payer, mailbox, operator_set)
-        timeout_s = sla_s + GRACE_S
-        try:
-            async with asyncio.timeout(timeout_s):
-                verified = await _wait_for_verification(payer, mailbox, task_hash, receipt["blockNumber"])
-                return verified, Exit.FINE
-        except TimeoutError:
-            print_note(
-                f"There was no result within {timeout_s:.0f} s. → `hourglass debug {task_hash}` shows the reason."
-            )
-            return {"taskHash": task_hash, "status": "timeout"}, Exit.FAILED
-
-
-def _decode_events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
-    decoded = (
-        decode_log(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox
-    )
-    return [fields for event, fields in filter(None, decoded) if event == name]
-
-
-async def _wait_for_verification(
-    payer: Payer, mailbox: Address, task_hash: str, block: str
-) -> dict[str, Any]:
-    event_topic = load_contract(MAILBOX).event_topic("TaskVerified")
-    log_filter = {
-        "address": str(mailbox),
-        "fromBlock": block,
-        "topics": ["0x" + event_topic.hex(), None, task_hash],
-    }
-    while not (
-        events := _decode_events(
-            "TaskVerified", await payer.chain.rpc.request("eth_getLogs", log_filter), mailbox
-        )
-    ):
-        await asyncio.sleep(POLL_S)
-    return {
-        "taskHash": task_hash,
-        "status": "verified",
-        "executorOperatorSetId": str(events[-1]["executorOperatorSetId"]),
-        "executorCert": "0x" + events[-1]["executorCert"].hex(),
-        "result": "0x" + events[-1]["result"].hex(),
-    }

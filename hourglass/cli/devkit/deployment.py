@@ -12,20 +12,18 @@ from typing import Any
 
 import yaml
 
-from hourglass.avs.direct.contracts import REGISTRAR, deploy_core, deploy_registrar, reject_anvil_accounts
+from hourglass.avs.direct.anvil_accounts import reject_anvil_accounts
+from hourglass.avs.direct.contracts import REGISTRAR, deploy_core, deploy_registrar
 from hourglass.avs.direct.local_tables import (
     ECDSA_TABLE,
     TABLE,
     LocalTables,
     TableMember,
-    TaskTerms,
-    configure_tasks,
-    deploy_local_mailbox,
     deploy_tables,
     publish_bn254_set,
     publish_ecdsa_set,
-    read_hook_and_sla,
 )
+from hourglass.avs.direct.mailbox import TaskTerms, configure_tasks, deploy_local_mailbox, read_hook_and_sla
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.direct import DirectSetup
 from hourglass.bls.signatures import SecretKey

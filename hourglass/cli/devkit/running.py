@@ -4,9 +4,6 @@ import asyncio
 import os
 import platform
 import re
-import signal
-import subprocess
-import sys
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any, Literal
@@ -21,15 +18,12 @@ from hourglass.cli.devkit.context import (
     DevkitContext,
     DevkitOperator,
     ProjectSettings,
-    load_settings_by_name,
-    read_context,
 )
 from hourglass.cli.devkit.deployment import CONTEXT_ENTRIES, RUN_FOLDER, chain_settings, write_network
 from hourglass.cli.devkit.operator_sets import executors_by_set
 from hourglass.cli.devkit.releasing import run_docker
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.localnet.node_processes import NodeProcess
-from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.secrets.files import write_secret
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -42,9 +36,6 @@ the nodes count as running once that second has surely passed.
 LOOPBACK_HOST = re.compile(r"(?<=://)(localhost|127\.0\.0\.1)(?=[:/]|$)")
 WORD_BOUNDARY = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 """Splits `taskAVSRegistrar` into the three words of TASK_AVS_REGISTRAR."""
-
-SUPERVISOR_COMMAND = "supervise"
-STOP_TIMEOUT_S = 30.0
 
 
 async def run(context: DevkitContext, project: ProjectSettings) -> None:
@@ -232,50 +223,3 @@ def _docker_host() -> str:
     if platform.system() == "Linux":
         return run_docker("network", "inspect", "--format", "{{(index .IPAM.Config 0).Gateway}}", "bridge")
     return "host.docker.internal"
-
-
-def start_supervised(context_json: str) -> int:
-    """Start a supervisor, wait for it, and return its exit code. SIGINT and SIGTERM trigger a clean shutdown.
-
-    DevKit stops a script by interrupting it and killing it immediately, so the script has no time to stop its nodes.
-    The supervisor therefore runs in a separate session, and stops all nodes when the pipe to its stdin closes.
-    """
-    for number in (signal.SIGINT, signal.SIGTERM):
-        # A background process starts with SIGINT ignored.
-        signal.signal(number, signal.default_int_handler)
-    supervisor = subprocess.Popen(
-        [*CLI_COMMAND, "devkit", SUPERVISOR_COMMAND],
-        stdin=subprocess.PIPE,
-        text=True,
-        start_new_session=True,
-    )
-    assert supervisor.stdin is not None
-    # Send the context through the pipe: it contains keys, and command-line arguments are visible to all users.
-    supervisor.stdin.write(" ".join(context_json.splitlines()) + "\n")
-    supervisor.stdin.flush()
-    try:
-        return supervisor.wait()
-    except KeyboardInterrupt:
-        supervisor.stdin.close()
-        return supervisor.wait(STOP_TIMEOUT_S)
-
-
-async def supervise() -> None:
-    """Read DevKit's context from the first line of stdin, and run the nodes until stdin closes.
-
-    Raises ConfigError or ChainError if startup fails.
-    """
-    loop = asyncio.get_running_loop()
-    reader = asyncio.StreamReader(limit=2**24)
-    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
-    context = read_context((await reader.readline()).decode("utf-8"))
-    nodes_task = asyncio.create_task(run(context, load_settings_by_name(context.name)))
-    stdin_closed = asyncio.create_task(reader.read())
-    await asyncio.wait((nodes_task, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
-    stdin_closed.cancel()
-    nodes_task.cancel()
-    try:
-        await nodes_task
-    except asyncio.CancelledError:
-        if not nodes_task.cancelled():
-            raise

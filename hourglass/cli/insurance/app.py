@@ -26,13 +26,8 @@ from hourglass.extensions.insurance.contract import (
     EvmCover,
 )
 from hourglass.operations.insurance.executions import collect_fee_refunds, settle_execution, withdraw_owed
-from hourglass.operations.insurance.offers import (
-    close_offers,
-    make_offer,
-    renew_offer,
-    require_no_event,
-    warn_about_uninsurable,
-)
+from hourglass.operations.insurance.offers import close_offers, make_offer, renew_offer
+from hourglass.operations.insurance.refused_executions import require_no_event, warn_about_uninsurable
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 

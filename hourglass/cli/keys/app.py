@@ -13,6 +13,7 @@ import typer
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
 from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.key_files import (
     DEFAULT_FORMAT,
@@ -27,7 +28,7 @@ from hourglass.cli.common.key_files import (
     read_key,
     write_private_file,
 )
-from hourglass.cli.common.output import Format, Output, YesOption, print_rows, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import parse_keystore_json
 from hourglass.reasons import Reason

@@ -7,8 +7,9 @@ from hourglass.chain.contracts.operator_keys import (
     open_operator_keys,
 )
 from hourglass.cli.common.arguments import parse_operator_set
+from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, require_consent, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.sending import create_payer
 from hourglass.operations.key_rotation import KeyRotation
 

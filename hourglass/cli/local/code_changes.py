@@ -18,7 +18,8 @@ from rich.markup import escape
 
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import out
-from hourglass.cli.local.dev_output import print_with_time, read_new_log_records
+from hourglass.cli.local.dev_output import print_with_time
+from hourglass.cli.local.handler_output import read_new_log_records
 from hourglass.errors import HourglassError
 from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.workflow.identifiers import Address, PhaseIndex

@@ -12,7 +12,7 @@ from typer._click.globals import get_current_context
 
 from hourglass.cli.common.arguments import duration_option, parse_assignments
 from hourglass.cli.common.local_shutdown import run_local_network
-from hourglass.cli.common.network import require_no_running_network
+from hourglass.cli.common.network_link import require_no_running_network
 from hourglass.cli.local.dev_output import (
     print_with_time,
     warn,

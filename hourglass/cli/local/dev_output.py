@@ -1,25 +1,13 @@
-"""Prints the summary and the messages of `hourglass dev`, and what handlers write and raise, once for all operators."""
+"""Prints the summary and the messages of `hourglass dev`."""
 
-import asyncio
-import json
-import os
-import time
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from collections.abc import Mapping
 from datetime import datetime
-from pathlib import Path
 from shlex import quote
-from types import FunctionType
-from typing import TYPE_CHECKING, BinaryIO
+from typing import TYPE_CHECKING
 
 from hourglass.cli.common.screen import err, out, parse_markup
+from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.plan import DEFAULT_WORKFLOW
-from hourglass.common.bounded_cache import BoundedCache
-from hourglass.common.terminal_text import sanitize_for_terminal
-from hourglass.project.tracebacks import LOAD_ERROR_PREFIX
-from hourglass.workflow.authoring.named_phases import code_names
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.schedules.terms import parse_uint32_seconds
 
@@ -34,12 +22,6 @@ EXAMPLE_NOTE = (
 RELOAD_NOTE = (
     "Until you publish a release, the operators load each saved change to a workflow. A line here says when."
 )
-PAYLOAD_NAMES = frozenset({"payload", "payload_as"})
-
-POLL_INTERVAL_S = 0.25
-MAX_REMEMBERED = 10_000
-COPY_WINDOW_S = 30.0
-"""Seconds within which another operator's identical line counts as a copy."""
 
 
 def print_with_time(message: str) -> None:
@@ -125,88 +107,3 @@ def execute_command(spec: str, workflow: "Workflow") -> str:
     if not reads_payload(workflow):
         return command
     return f"{command} --input {'ETH/USD' if spec == DEFAULT_WORKFLOW else 'PAYLOAD'}"
-
-
-def reads_payload(workflow: Workflow) -> bool:
-    """Return True if a handler, or a function of the author that it calls by name, mentions the payload."""
-    waiting: list[object] = [code for phase in workflow.phases for code in (phase.handler, phase.watch)]
-    seen: set[FunctionType] = set()
-    while waiting:
-        function = waiting.pop()
-        if not isinstance(function, FunctionType) or function in seen:
-            continue
-        seen.add(function)
-        names = code_names(function.__code__)
-        if names & PAYLOAD_NAMES:
-            return True
-        found = [*map(function.__globals__.get, names)]
-        for cell in function.__closure__ or ():
-            with suppress(ValueError):  # The variable has no value yet.
-                found.append(cell.cell_contents)
-        waiting += [value for value in found if not _is_ours(value)]
-    return False
-
-
-def _is_ours(value: object) -> bool:
-    return isinstance(value, FunctionType) and (value.__module__ or "").startswith("hourglass.")
-
-
-@dataclass(slots=True)
-class HandlerOutput:
-    """Merges the handler output in the agents' logs. A line that differs between operators appears for each."""
-
-    _lines: BoundedCache[str, tuple[float, Counter[str]]] = field(
-        default_factory=lambda: BoundedCache(MAX_REMEMBERED)
-    )
-    """The time at which each line was last written, and how often each operator has written it."""
-    _failures: BoundedCache[tuple[str, int, str], bool] = field(
-        default_factory=lambda: BoundedCache(MAX_REMEMBERED)
-    )
-
-    def text_for(self, operator: str, record: object, now: float) -> str | None:
-        """Return the text to print for a log record, or None if it is a copy or no handler's."""
-        match record:
-            case {
-                "event": "handler",
-                "line": str(line),
-                "execution": str(execution),
-                "phase": int(phase),
-                **rest,
-            }:
-                # Operators retry a failing call, and a stream repeats its problem in every tick.
-                if (execution, phase, line) in self._failures:
-                    return None
-                self._failures.put_most_recent((execution, phase, line), True)
-                return f"{operator}, execution 0x{execution[:8]}:\n{rest.get('traceback', line)}"
-            case {"event": "handler", "line": str(line)} if not line.startswith(LOAD_ERROR_PREFIX):
-                at, counts = self._lines.get(line) or (now, Counter[str]())
-                if now - at > COPY_WINDOW_S:
-                    counts.clear()
-                is_copy = counts[operator] < max(counts.values(), default=0)
-                counts[operator] += 1
-                self._lines.put_most_recent(line, (now, counts))
-                return None if is_copy else f"{operator}: {line}"
-        return None
-
-
-async def print_handler_output(logs: Mapping[str, tuple[Path, int]], write: Callable[[str], None]) -> None:
-    """Follow each operator's log from the given offset until cancelled."""
-    output = HandlerOutput()
-    with ExitStack() as stack:
-        files = {name: stack.enter_context(path.open("rb")) for name, (path, _) in logs.items()}
-        for name, (_, offset) in logs.items():
-            files[name].seek(offset)
-        while True:
-            for name, file in files.items():
-                for record in read_new_log_records(file):
-                    if (text := output.text_for(name, record, time.monotonic())) is not None:
-                        write(sanitize_for_terminal(text))
-            await asyncio.sleep(POLL_INTERVAL_S)
-
-
-def read_new_log_records(log: BinaryIO) -> Iterator[object]:
-    """Yield the JSON log records written since the last call. An incomplete last line is left for the next call."""
-    while (line := log.readline()).endswith(b"\n"):
-        with suppress(ValueError):
-            yield json.loads(line)
-    log.seek(-len(line), os.SEEK_CUR)

@@ -5,18 +5,19 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from hourglass.cli.common.network import link_network_file, load_network
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.network_link import link_network_file
 from hourglass.cli.common.screen import err, out, print_note
 from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.dev_output import (
     describe_timing,
-    print_handler_output,
     print_handler_text,
     print_network_summary,
     print_with_time,
     warn,
 )
 from hourglass.cli.local.fork import ForkOptions, open_fork, warn_about_placeholders
+from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.lost_events import print_lost_events
 from hourglass.cli.local.plan import (
     SCHEDULE_DEPOSIT_ETHER,

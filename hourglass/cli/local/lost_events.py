@@ -6,7 +6,7 @@ from pathlib import Path
 
 from rich.markup import escape
 
-from hourglass.cli.local.dev_output import POLL_INTERVAL_S, read_new_log_records
+from hourglass.cli.local.handler_output import POLL_INTERVAL_S, read_new_log_records
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.reasons import Reason, reason_by_code
 

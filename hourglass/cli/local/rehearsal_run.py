@@ -17,10 +17,12 @@ from rich.markup import escape
 
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.network import link_network_file, load_network
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.network_link import link_network_file
 from hourglass.cli.common.screen import out, print_note
-from hourglass.cli.local.dev_output import print_handler_output, print_handler_text, print_with_time, warn
+from hourglass.cli.local.dev_output import print_handler_text, print_with_time, warn
 from hourglass.cli.local.event_messages import EventPrinter
+from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.plan import serve_example_prices
 from hourglass.cli.local.project import LocalProject
 from hourglass.cli.local.rehearsal_parties import Parties

@@ -18,8 +18,9 @@ from agent.releases.review import Bundles, KnownRelease, new_permissions, read_r
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.node_options import ConfigFile
-from hourglass.cli.common.output import Format, Output, YesOption, print_rows, print_wrapped, require_consent
+from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
 from hourglass.common.timestamps import format_timestamp

@@ -15,9 +15,9 @@ from hourglass.bus.nats_store import NatsStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext
 from hourglass.cli.common.node_options import ConfigFile
-from hourglass.cli.common.output import YesOption
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
 

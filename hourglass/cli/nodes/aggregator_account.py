@@ -7,9 +7,10 @@ from typing import Any
 import typer
 
 from hourglass.chain.transactions.account import SigningAccount
+from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, require_consent, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.operations.admin.aggregator_accounts import change_aggregator_account

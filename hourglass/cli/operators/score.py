@@ -2,13 +2,11 @@
 
 import logging
 import secrets
-from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
-from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.client import EvmChain
 from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.chain.tasks.mailbox import open_mailbox
@@ -26,17 +24,17 @@ from hourglass.cli.common.open_records import read_from_bus
 from hourglass.cli.common.output import Format, print_wrapped
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.operators.score_rows import format_missed_attempt, format_score_table, score_to_json
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus import read_participation
 from hourglass.records.chain import EndedAttemptReader
 from hourglass.records.event_log import EventLog
 from hourglass.records.participation_record import Record, decode_record, encode_record, merge_records
-from hourglass.records.scores import MEDIAN, P95, P99, Score, compute_scores
+from hourglass.records.scores import compute_scores
 from hourglass.records.standings import (
     ClassifiedAttempt,
     Participation,
-    ParticipationOutcome,
     classify_attempts,
 )
 from hourglass.workflow.identifiers import ChainTime
@@ -49,14 +47,6 @@ NO_BUS_WARNING = (
 )
 
 app = typer.Typer()
-SECOND_MS = 1_000
-PERCENTILES = (MEDIAN, P95, P99)
-ALWAYS_SHOWN = (
-    ParticipationOutcome.IN_TIME,
-    ParticipationOutcome.LATE,
-    ParticipationOutcome.WRONG,
-    ParticipationOutcome.REFUSED,
-)
 
 
 @app.command()
@@ -190,89 +180,3 @@ async def _read_ended_attempts(
 def _matches_operator_set(part: Participation, operator_set: str | None) -> bool:
     set_id = part.operator_set
     return operator_set is None or operator_set.lower() in (str(set_id.number), str(set_id).lower())
-
-
-def score_to_json(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
-    """Convert a score to JSON. Stake values are strings, because they can exceed the precision of JSON numbers."""
-    return {
-        "operator": str(score.operator),
-        "name": names.get(str(score.operator), ""),
-        "operator_set": str(score.operator_set),
-        "asked": score.assigned_count,
-        **{standing.value: number for standing, number in score.standings.items()},
-        "counted": score.scored_count,
-        "share_bps": score.share_bps,
-        "stake_share_bps": score.stake_share_bps,
-        "stake_in_time": str(score.stake_in_time),
-        "stake_counted": str(score.stake_counted),
-        **{f"latency_p{percent}_ms": score.latency_ms(percent) for percent in PERCENTILES},
-        "latency_is_measured": score.has_exact_latencies,
-        "ticks": score.ticks,
-        "ticks_certified": score.ticks_certified,
-        "refusals": dict(score.reasons),
-        "tier": score.tier.value,
-    }
-
-
-def format_score_table(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[str, Any]]:
-    """Format scores as table rows, omitting optional columns that have no data."""
-    one_avs = len({score.operator_set.avs for score in scores}) == 1
-    shown = [
-        outcome
-        for outcome in ParticipationOutcome
-        if outcome in ALWAYS_SHOWN or any(score.standings[outcome] for score in scores)
-    ]
-    ticking = any(score.ticks_certified for score in scores)
-    return [
-        {
-            "operator": names.get(str(score.operator), str(score.operator)),
-            "set": score.operator_set.number if one_avs else score.operator_set,
-            "asked": score.assigned_count,
-            **{standing.value.replace("_", " "): _format_count(score, standing) for standing in shown},
-            "in time": score.standings[ParticipationOutcome.IN_TIME],
-            "share": _format_share(score.share_bps),
-            "by stake": _format_share(score.stake_share_bps),
-            "p50, p95, p99": _format_latencies(score),
-            **({"ticks": _format_ticks(score)} if ticking else {}),
-            "tier": score.tier.title,
-        }
-        for score in scores
-    ]
-
-
-def format_missed_attempt(participation: Participation, names: Mapping[str, str]) -> dict[str, Any]:
-    """Format an attempt in which an operator did not respond in time, for `--each`."""
-    slot = participation.slot
-    return {
-        "execution": "0x" + slot.execution_id.hex(),
-        "phase": slot.phase_index,
-        "attempt": slot.attempt,
-        "operator_set": str(participation.operator_set),
-        "operator": names.get(str(participation.operator), str(participation.operator)),
-        "standing": participation.standing.value,
-        "reason": participation.reason,
-        "latency_ms": None if participation.latency is None else participation.latency.ms,
-    }
-
-
-def _format_count(score: Score, standing: ParticipationOutcome) -> str:
-    number = str(score.standings[standing])
-    if standing is not ParticipationOutcome.REFUSED or not score.reasons:
-        return number
-    return f"{number} ({score.reasons[0][0]})"
-
-
-def _format_ticks(score: Score) -> str:
-    return f"{score.ticks} of {score.ticks_certified}" if score.ticks_certified else "–"
-
-
-def _format_share(bps: int | None) -> str:
-    return "–" if bps is None else f"{bps * 100 / FULL_BASIS_POINTS:.2f} %"
-
-
-def _format_latencies(score: Score) -> str:
-    """Format the latency percentiles in seconds, prefixed with ≤ if some latencies are only upper bounds."""
-    if not score.latencies:
-        return "–"
-    formatted = ", ".join(f"{(score.latency_ms(percent) or 0) / SECOND_MS:.2f}" for percent in PERCENTILES)
-    return f"{formatted} s" if score.has_exact_latencies else f"≤ {formatted} s"

@@ -21,9 +21,10 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.chain.reading.tick_blocks import TickBlock
 from hourglass.cli.common.arguments import parse_address_argument, parse_payload, read_file
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, YesOption, require_consent
+from hourglass.cli.common.output import Format
 from hourglass.cli.operators.slashed_set import connect_slashed_set, slash_fields, stake_payer
 from hourglass.common.amounts import format_units
 from hourglass.common.timestamps import format_timestamp

@@ -3,7 +3,7 @@
 from contextlib import AsyncExitStack
 from typing import Any
 
-from hourglass.avs.history import LogCache
+from hourglass.avs.log_cache import LogCache
 from hourglass.avs.slashing.slashed_set import SlashedSet, slash_state
 from hourglass.avs.slashing.slasher import Slash
 from hourglass.cli.common.context import Context

@@ -8,7 +8,8 @@ import typer
 from hourglass import __version__
 from hourglass.cli.common.output import print_error
 from hourglass.cli.common.screen import print_note
-from hourglass.operations.project.solidity import GUIDE, LIBRARY, find_outdated_contracts, install_library
+from hourglass.operations.project.outdated_contracts import GUIDE, find_outdated_contracts
+from hourglass.operations.project.solidity import LIBRARY, install_library
 from hourglass.settings.usage_errors import invalid_config_error
 
 

@@ -15,16 +15,10 @@ from hourglass.cli.common.arguments import (
     duration_option,
     parse_address_argument,
 )
+from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit, exit_code
-from hourglass.cli.common.output import (
-    Format,
-    Output,
-    YesOption,
-    print_error,
-    print_wrapped,
-    require_consent,
-)
+from hourglass.cli.common.output import Format, Output, print_error, print_wrapped
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.safe_mode import is_for_safe
 

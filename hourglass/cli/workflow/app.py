@@ -29,10 +29,11 @@ from hourglass.cli.common.arguments import (
     resolve_and_show,
 )
 from hourglass.cli.common.completion import complete_workflows
+from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOption, NetworkOrNone, load_network, load_network_if_any
-from hourglass.cli.common.output import Format, Output, YesOption, show_record
+from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.terminal_text import sanitize_for_terminal
@@ -104,7 +105,9 @@ async def validate(
     with 2 if the command line names no workflow that exists.
     """
     # Import lazily: only this command and `workflow register` need the code review modules.
-    from hourglass.cli.workflow.review import as_json, print_review, review_workflow
+    from hourglass.cli.workflow.review import review_workflow
+    from hourglass.cli.workflow.review_json import as_json
+    from hourglass.cli.workflow.review_text import print_review
 
     triggers = tuple(map(parse_address_argument, trigger_source or ()))
     network_config = load_network_if_any(network)

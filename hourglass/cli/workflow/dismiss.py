@@ -7,9 +7,9 @@ from typing import Any
 import typer
 
 from hourglass.cli.common.arguments import resolve_and_show
+from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import require_consent
 from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.services.events.facts import Delivery

@@ -1,15 +1,10 @@
 """Reviews a workflow before registration: its definition, handler code, contracts and the network's state."""
 
 import sys
-from collections import Counter
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
-
-from rich.markup import escape
-from rich.table import Table
-from rich.text import Text
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.registration import require_hash_storage
@@ -17,30 +12,26 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.tokens import Currency
 from hourglass.chain.local_networks import is_local_network
 from hourglass.cli.common.arguments import parse_address_argument
-from hourglass.cli.common.findings import MARKS
 from hourglass.cli.common.network import load_paying_account
-from hourglass.cli.common.screen import out, parse_markup, print_note, print_warning
+from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.cli.common.sending import TerminalProgress
+from hourglass.cli.workflow.feed_review import review_feed_kinds
 from hourglass.cli.workflow.serving_operators import check_serving_operators
-from hourglass.errors import ChainError, ConfigError, DefinitionError
-from hourglass.extensions.costs.executions import ASSUMED_TARIFF, Cost, MonthlyCosts, Tariff, estimate_month
+from hourglass.errors import ConfigError, DefinitionError
+from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MonthlyCosts, Tariff, estimate_month
 from hourglass.extensions.costs.loads import Service
 from hourglass.extensions.delivery.contracts.consumer_kinds import (
     UNPROTECTED_CONSUMER_WARNING,
-    ConsumerKind,
-    identify_consumer,
 )
 from hourglass.extensions.delivery.contracts.consumers import (
     deliveries_client_or_none,
     reports_client_or_none,
 )
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.declared.needs import find_needs
 from hourglass.operations.declared.split import find_shares, gas_fraction, split_funding
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import NetworkReader
-from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.policy_settings import PolicyConfig
@@ -49,32 +40,27 @@ from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.building import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Forecast, forecast
-from hourglass.operations.review.funding_review import FundingReview, format_count
-from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
-from hourglass.operations.review.offline import format_gas, offline_findings, warn_about_idle_runs
+from hourglass.operations.review.funding_review import FundingReview
+from hourglass.operations.review.network_checks import PlannedRegistration, RegistrationReview
+from hourglass.operations.review.offline import offline_findings, warn_about_idle_runs
 from hourglass.operations.review.project_review import PROJECT_RULE, review_project
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
-from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS, PROJECT, read_all_addresses
+from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS, read_all_addresses
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring.stake_tolerance import (
-    ManipulationMethod,
     StakeTolerance,
-    describe_halting,
     stake_tolerance,
 )
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding.value_codecs import ValueType
-from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.phases import PLANS
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.review.definition_warnings import Finding, Severity
-from hourglass.workflow.review.drawing.diagram import HASH_ONLY
 from hourglass.workflow.review.timing_warnings import RULE as SLOW_CHAIN_RULE
 from hourglass.workflow.review.timing_warnings import find_ethereum_timing_warnings
-from hourglass.workflow.rules import LATEST_RULES, Rules, list_missing_protections
-from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
+from hourglass.workflow.rules import Rules
 
 
 @dataclass(frozen=True, slots=True)
@@ -332,311 +318,7 @@ async def _check_hash_storage(chain: EvmChain, definition: WorkflowDefinition) -
 # ── JSON output ───────────────────────────────────────────────────────────────────────────────────────
 
 
-def as_json(report: WorkflowReview) -> dict[str, Any]:
-    """Convert a review to the JSON output of `workflow validate`."""
-    network_review = report.network_review
-    return {
-        "workflow": report.name,
-        "valid": not report.count("error"),
-        "errors": report.count("error"),
-        "warnings": report.count("warning"),
-        "findings": [_finding_as_json(finding) for finding in report.findings if finding.phase is None],
-        "phases": _phases_as_json(report),
-        "network": None
-        if report.network is None
-        else {"chain id": report.network.chain.chain_id, "state machine": report.network.chain.state_machine},
-        "starts": report.starts,
-        "structs": report.structs,
-        "creator": None if report.creator is None else str(report.creator),
-        "costs": None if network_review is None else _costs_as_json(network_review.costs),
-        "month": _month_as_json(report.month, has_fees=report.currency is not None),
-        "forecast": None if report.funding is None else report.funding.as_json(),
-        "rules": None if report.rules is None else _rules_as_json(report.rules),
-    }
-
-
-def _rules_as_json(rules: Rules) -> dict[str, Any]:
-    return {"version": int(rules), "latest": int(LATEST_RULES), "lacks": list_missing_protections(rules)}
-
-
-def _month_as_json(month: MonthlyCosts | None, has_fees: bool) -> dict[str, Any] | None:
-    if month is None:
-        return None
-    return {
-        "executions": month.executions,
-        "idle gas": month.idle.gas,
-        "settlement gas": month.settlement_gas,
-        "idle fees": str(month.idle.fee) if has_fees else None,
-        "gas per action": None if month.action is None else month.action.gas,
-        "fees per action": str(month.action.fee) if has_fees and month.action is not None else None,
-    }
-
-
-def _phases_as_json(report: WorkflowReview) -> list[dict[str, Any]]:
-    if report.definition is None:
-        return []
-    network_review = report.network_review
-    return [
-        {
-            "phase": index,
-            "name": phase.name,
-            "type": phase.phase_type.name,
-            "stored": "hash" if phase.hash_only else "bytes",
-            "operator set": None if network_review is None else str(network_review.operator_sets[index]),
-            "submission gas": None if network_review is None else network_review.submission_gas[index],
-            "consumer": None if phase.consumer is None else str(phase.consumer.account),
-            "consumer gas limit": None if phase.consumer is None else phase.consumer.gas_limit,
-            "delivery gas": None
-            if network_review is None or phase.consumer is None
-            else network_review.delivery_gas,
-            "solidity type": report.solidity_type(index),
-            "reducer": _tolerance_as_json(report.tolerances.get(index)),
-            "findings": [_finding_as_json(finding) for finding in report.findings if finding.phase == index],
-        }
-        for index, phase in enumerate(report.definition.phases)
-    ]
-
-
-def _tolerance_as_json(tolerance: StakeTolerance | None) -> dict[str, Any] | None:
-    if tolerance is None:
-        return None
-    return {
-        "name": tolerance.reducer,
-        "moved by": tolerance.moved_by.value,
-        "tolerated stake bps": tolerance.bps,
-        "halting stake bps": tolerance.halting_bps,
-        "text": tolerance.text,
-    }
-
-
-def _finding_as_json(finding: Finding) -> dict[str, str]:
-    return {"severity": finding.severity.value, "rule": finding.rule, "text": finding.text}
-
-
-def _costs_as_json(costs: Costs) -> dict[str, Any]:
-    prices = costs.prices
-    return {
-        "register gas": costs.register_gas,
-        "set consumers gas": costs.consumers_gas,
-        "store hashes gas": costs.hashes_gas,
-        "execute gas": costs.execute_gas,
-        "fees": None
-        if prices is None
-        else {
-            "token": None if prices.currency.token is None else str(prices.currency.token),
-            "register": str(prices.register),
-            "execute": str(prices.execute),
-        },
-    }
-
-
 # ── Table output ──────────────────────────────────────────────────────────────────────────────────────
-
-
-def print_review(report: WorkflowReview) -> None:
-    """Print a review as a table of findings by phase, followed by the costs and a summary."""
-    out.print(_build_findings_table(report))
-    for lines_to_paste in filter(None, (finding.text.partition(":\n")[2] for finding in report.findings)):
-        out.print(Text(lines_to_paste), soft_wrap=True)
-    for struct in report.structs:
-        out.print(Text(struct), soft_wrap=True)
-    _print_money(report)
-    if report.rules is not None:
-        _print_missing_protections(report.rules)
-    out.print(_summarize(report))
-
-
-def _build_findings_table(report: WorkflowReview) -> Table:
-    table = Table(
-        title=Text(f"Workflow {report.name}"), title_justify="left", header_style="bold", show_lines=True
-    )
-    table.add_column("phase")
-    table.add_column("findings", overflow="fold")
-    names = report.network.names if report.network is not None else {}
-    findings = (
-        merge_repeated_warnings(report.findings, report.definition) if report.definition else report.findings
-    )
-    overall = _finding_lines(findings, None, names)
-    if overall:
-        table.add_row("", parse_markup("\n".join(overall)))
-    for index, phase in enumerate(report.definition.phases if report.definition else ()):
-        lines = [*_finding_lines(findings, index, names), *_gas_lines(report, index, phase)]
-        lines = lines or [f"{MARKS['fine']} The contract would accept it."]
-        lines += _result_lines(report, index, phase)
-        name = f"{index}  {escape(phase.name)}\n[dim]{phase.phase_type.name}[/dim]"
-        if phase.hash_only:
-            name += f"\n[dim]{HASH_ONLY}[/dim]"
-        table.add_row(parse_markup(name), parse_markup("\n".join(lines)))
-    return table
-
-
-def _gas_lines(report: WorkflowReview, index: int, phase: PhaseDefinition) -> Iterator[str]:
-    """Yield the gas of a phase's submission and delivery, as markup. Only a review on a network knows them."""
-    review = report.network_review
-    if review is None:
-        return
-    yield f"[dim]≈ {review.submission_gas[index]:,} gas to submit its result[/dim]"
-    if phase.is_stream and (phase.consumer or phase.remote_consumers):
-        work = "send its calls" if sends_calls(phase) else "update its feeds"
-        yield f"[dim]Aggregators {work} if a gas deposit covers them: see `hourglass gas`[/dim]"
-    elif phase.consumer is not None:
-        consumer_gas = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
-        yield f"[dim]≈ {review.delivery_gas:,} gas to deliver it, and {consumer_gas}[/dim]"
-
-
-def _result_lines(report: WorkflowReview, index: int, phase: PhaseDefinition) -> Iterator[str]:
-    """Yield who can move a phase's result, and how a contract decodes it, as markup."""
-    tolerance = report.tolerances.get(index)
-    # ANY_STAKE is already reported as a warning
-    if tolerance is not None and tolerance.moved_by is not ManipulationMethod.ANY_STAKE:
-        yield f"{escape(tolerance.text)} {describe_halting(tolerance)}"
-    if (solidity := report.solidity_type(index)) is not None:
-        data = "each value" if PLANS[phase.phase_type].ticks else "its result"
-        yield f"A contract reads {data} with {escape(f'abi.decode(data, ({solidity}))')}."
-
-
-def _print_money(report: WorkflowReview) -> None:
-    """Print the costs of an execution and of a month, and the funding."""
-    if report.network_review is not None:
-        _print_costs(report.network_review.costs)
-    elif report.definition is not None:
-        out.print("Operator sets, roles and costs were not checked, as no network was given.", style="dim")
-    if report.month is not None:
-        _print_month(report.month, report.currency)
-    if report.funding is not None:
-        if report.network_review is None:
-            out.print("The following amounts assume the default fees of an AVS.", style="dim")
-        for line in report.funding.lines():
-            out.print(line)
-
-
-def _summarize(report: WorkflowReview) -> str:
-    errors = report.count("error")
-    warnings = report.count("warning")
-    counts = Counter(
-        replace(finding, phase=None)
-        for finding in report.findings
-        if finding.severity is Severity.WARNING and finding.phase is not None
-    )
-    shared = "".join(f" One warning counts for {count} phases." for count in counts.values() if count > 1)
-    return f"{format_count(errors, 'error')}, {format_count(warnings, 'warning')}.{shared}"
-
-
-def _print_missing_protections(rules: Rules) -> None:
-    """Name what later rules add. It is not a warning, because scripts count those, and the workflow may be right."""
-    if not (protections := list_missing_protections(rules)):
-        return
-    out.print(f"This workflow follows the rules {rules:d}, so it lacks these protections:")
-    for protection in protections:
-        out.print(f"- {protection}")
-    out.print(f"To adopt them, write `rules: {LATEST_RULES:d}` in {PROJECT}, and run your tests.")
-
-
-def _print_costs(costs: Costs) -> None:
-    prices = costs.prices
-    for label, gas, fee in (
-        ("Registering costs", costs.register_gas, prices and prices.currency.format_amount(prices.register)),
-        ("Then naming its consumers costs", costs.consumers_gas or None, None),
-        ("Then storing results by their hash costs", costs.hashes_gas or None, None),
-        ("Executing costs", costs.execute_gas, prices and prices.currency.format_amount(prices.execute)),
-    ):
-        parts = [f"{gas:,} gas"] if gas is not None else []
-        parts += [f"a fee of {fee}"] if fee else []
-        if parts:
-            out.print(f"{label} {' and '.join(parts)}")
-    if prices is not None and prices.tariff.terms is not None:
-        out.print("That fee includes a deposit for gas. The unused part returns.", style="dim")
-
-
-def _print_month(month: MonthlyCosts, currency: Currency | None) -> None:
-    def describe(cost: Cost) -> str:
-        fees = f" and fees of {currency.format_amount(cost.fee)}" if currency and cost.fee else ""
-        return f"≈ {format_gas(cost.gas)}{fees}"
-
-    runs = f"{month.executions:,} scheduled execution{'' if month.executions == 1 else 's'}"
-    out.print(f"{'A' if month.action is None else 'An idle'} month of {runs} costs {describe(month.idle)}")
-    if 2 * month.settlement_gas > month.idle.gas:
-        out.print(
-            "Most of that gas settles streams, as often as the AVS's `stream_period_s` demands.", style="dim"
-        )
-    if month.action is not None:
-        out.print(f"Each action adds {describe(month.action)}")
-
-
-def _finding_lines(findings: Sequence[Finding], phase: int | None, names: Mapping[str, str]) -> list[str]:
-    """Format a phase's findings, most severe first, replacing operator addresses with their names."""
-    phase_findings = [finding for finding in findings if finding.phase == phase]
-    return [
-        _format_finding(finding, names)
-        for mark in MARKS
-        for finding in phase_findings
-        if finding.severity.value == mark
-    ]
-
-
-def _format_finding(finding: Finding, names: Mapping[str, str]) -> str:
-    text, lines_to_paste, _ = finding.text.partition(":\n")
-    text += " (see below the table)." if lines_to_paste else ""
-    for address, name in names.items():
-        text = text.replace(address, name)
-    rule = f" [dim]({finding.rule})[/dim]" if finding.rule and finding.severity.value != "fine" else ""
-    return f"{MARKS[finding.severity.value]} {escape(text)}{rule}"
-
-
-async def review_feed_kinds(
-    source: EvmChain, definition: WorkflowDefinition, network: NetworkConfig
-) -> list[Finding]:
-    """Return a warning for each mismatched contract. Raises ChainError only for the source chain."""
-    local = {phase: consumer.account for phase, consumer in definition.consumers.items()}
-    findings = [finding async for finding in _review(source, definition, local)]
-    for destination in network.chains:
-        remote = {
-            phase: consumer.account
-            for phase, consumers in definition.remote_consumers.items()
-            for consumer in consumers
-            if consumer.chain_id == destination.chain_id
-        }
-        if not remote:
-            continue
-        try:
-            async with open_remote_deliveries(destination.to_chain_config()) as opened:
-                findings += [finding async for finding in _review(opened.chain, definition, remote)]
-        except ChainError as error:
-            text = f"The contracts on chain {destination.chain_id} were not checked: {error.detail}"
-            findings.append(Finding(Severity.WARNING, "unchecked_chain", text))
-    return findings
-
-
-async def _review(
-    chain: EvmChain, definition: WorkflowDefinition, contracts: dict[PhaseIndex, Address]
-) -> AsyncIterator[Finding]:
-    for phase, address in contracts.items():
-        if await chain.has_code(address) and (
-            problem := await _mismatch(chain, definition.phases[phase], address)
-        ):
-            yield Finding(
-                Severity.WARNING, "wrong_feed", f"{address} on chain {chain.chain_id} {problem}", phase
-            )
-
-
-async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -> str:
-    """Explain why the contract cannot take the phase's values, or return ""."""
-    found = await identify_consumer(chain, address)
-    if sends_calls(phase) or (found is not None and found.is_forwarder):
-        return ""  # `review_deployed_forwarders` checks these.
-    is_feed = found is not None and found.takes_stream
-    if not phase.is_stream:
-        return (
-            "is a stream feed, but this phase is not a stream. Use `hourglass deploy price-feed`."
-            if is_feed
-            else ""
-        )
-    is_keyed = keyed_plan_of(phase) is not None
-    if is_feed and is_keyed == (found is ConsumerKind.KEYED_FEED):
-        return ""
-    kind = "keyed" if is_keyed else "stream"
-    actual = "is a keyed feed" if is_feed and not is_keyed else f"is not a {kind} feed"
-    return f"{actual}, so it never receives this stream's values. Use `hourglass deploy {kind}-feed`."
 
 
 def review_funding(

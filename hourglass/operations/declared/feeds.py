@@ -40,7 +40,7 @@ from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.feeds.stream_feeds import deploy_guarded_feed, expiry_warning
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.policies.finding import project_policies
-from hourglass.operations.policies.objections import has_meaning
+from hourglass.operations.policies.meanings import has_meaning
 from hourglass.operations.project.policies import require_separate_owner
 from hourglass.operations.project.policy_terms import require_no_relaxation
 from hourglass.operations.project.settings import ProjectConfig

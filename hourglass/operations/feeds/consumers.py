@@ -27,7 +27,8 @@ from hourglass.operations.admin.roles import set_starter
 from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.feeds.bounds import Bounds
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
-from hourglass.operations.feeds.site import DeployedContract, DeploymentSite, choose_build
+from hourglass.operations.feeds.earlier_builds import choose_build
+from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.finding import require_policy_at
 from hourglass.reasons import Reason

@@ -4,7 +4,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.feeds.site import DeploymentSite
-from hourglass.operations.policies.objections import TO_RESCALE, objection_to_meanings
+from hourglass.operations.policies.meanings import TO_RESCALE, objection_to_meanings
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow

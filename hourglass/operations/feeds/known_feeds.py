@@ -17,7 +17,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.feeds.site import open_site
 from hourglass.operations.payer import Payer
-from hourglass.operations.policies.objections import (
+from hourglass.operations.policies.meanings import (
     TO_RESCALE,
     describe_rename,
     has_meaning,

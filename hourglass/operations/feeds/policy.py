@@ -17,7 +17,8 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     policy_creation_code,
 )
 from hourglass.operations.feeds.bounds import MAX_SECONDS
-from hourglass.operations.feeds.site import DeployedContract, DeploymentSite, choose_build
+from hourglass.operations.feeds.earlier_builds import choose_build
+from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import require_safe_starters
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error

@@ -1,15 +1,12 @@
-"""Opens, renews and closes insurance offers, and refuses to insure executions that agents would refuse."""
+"""Opens, renews and closes insurance offers."""
 
 from collections.abc import Sequence
 
-from hourglass.chain.contracts.releases import open_releases
 from hourglass.common.keccak import keccak
 from hourglass.extensions.insurance.contract import CoverOffer, EvmCover
+from hourglass.operations.insurance.refused_executions import require_insurable, require_no_event
 from hourglass.operations.payer import Payer
-from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WorkflowId
-from hourglass.workflow.release import release_of
-from hourglass.workflow.starting_event import decode_event_payload
 
 
 async def make_offer(
@@ -27,7 +24,7 @@ async def make_offer(
     Raises ConfigError if agents would refuse those executions, so that any buyer could collect. Raises ChainError.
     """
     require_no_event(payload)
-    await _require_insurable(payer, workflow_id)
+    await require_insurable(payer, workflow_id)
     terms = workflow_id, keccak(payload), max_insured_wei, premium_bps
     await payer.send(cover.build_call("offerFor", *terms, value_wei=deposit_wei))
     own_offers = [
@@ -38,7 +35,7 @@ async def make_offer(
 
 async def renew_offer(payer: Payer, cover: EvmCover, number: int) -> CoverOffer:
     """Reactivate an offer that a payout has suspended, and return it. Raises as `make_offer` does."""
-    await _require_insurable(payer, (await cover.read_offer(number)).workflow_id)
+    await require_insurable(payer, (await cover.read_offer(number)).workflow_id)
     await payer.send(cover.build_call("renew", number))
     return await cover.read_offer(number)
 
@@ -49,62 +46,3 @@ async def close_offers(payer: Payer, covers: Sequence[EvmCover]) -> None:
         for offer in await cover.list_offers():
             if offer.underwriter == payer.address and offer.free_wei:
                 await payer.send(cover.build_call("reduce", offer.number, offer.free_wei))
-
-
-async def _require_insurable(payer: Payer, workflow_id: WorkflowId) -> None:
-    """Raise ConfigError if agents would refuse this version's insured executions.
-
-    Agents refuse a withdrawn release, of which `ExecutionCover` knows nothing. They sign no tick of an insured stream,
-    because the buyer's `CoverAccount` starts it, which the workflow's creator need not have authorized. Earlier
-    versions of `ExecutionCover` still insure it.
-    """
-    if await _is_withdrawn(payer, workflow_id):
-        raise invalid_config_error(
-            f"The release of workflow 0x{workflow_id.hex()} is withdrawn, so every insured execution would be paid "
-            "out: insure the workflow's latest version instead."
-        )
-    if await _has_stream(payer, workflow_id):
-        raise invalid_config_error(
-            f"Workflow 0x{workflow_id.hex()} has a stream. Operators refuse a stream that its creator did not "
-            "authorize, so any buyer could collect the payout. Insure only workflows without streams, and close "
-            "existing offers with `hourglass cover withdraw`."
-        )
-
-
-def require_no_event(payload: bytes) -> None:
-    """Raise ConfigError if this payload refers to an event. Agents refuse a third party's start for an old event."""
-    if decode_event_payload(payload) is not None:
-        raise invalid_config_error(
-            "The payload refers to an event. Operators refuse an execution that starts long after its event, so any "
-            "buyer could collect the payout. Pass another payload with --input."
-        )
-
-
-async def warn_about_uninsurable(payer: Payer, offers: Sequence[CoverOffer]) -> None:
-    """Warn about each open offer on a withdrawn release, and about each funded offer on a stream."""
-    open_offers = [offer for offer in offers if offer.available_wei]
-    funded = [offer for offer in offers if offer.free_wei]
-    for candidates, has_flaw, flaw in (
-        (open_offers, _is_withdrawn, "a withdrawn release, whose executions fail"),
-        (funded, _has_stream, "a stream, so any buyer can collect the payout"),
-    ):
-        flawed = {id_ for id_ in {offer.workflow_id for offer in candidates} if await has_flaw(payer, id_)}
-        for offer in candidates:
-            if offer.workflow_id in flawed:
-                payer.progress.warn(
-                    f"Offer {offer.number} insures {flaw}. Its underwriter closes it with `hourglass cover withdraw`."
-                )
-
-
-async def _has_stream(payer: Payer, workflow_id: WorkflowId) -> bool:
-    version = await payer.chain.workflow(workflow_id)
-    return version is not None and any(phase.is_stream for phase in version.definition.phases)
-
-
-async def _is_withdrawn(payer: Payer, workflow_id: WorkflowId) -> bool:
-    version = await payer.chain.workflow(workflow_id)
-    if version is None or (digest := release_of(version.definition)) is None:
-        return False
-    if (releases := await open_releases(payer.chain, payer.network.chain)) is None:
-        return False
-    return all(entry.digest != digest for entry in await releases.announcements(version.creator))

@@ -17,7 +17,7 @@ from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
-from hourglass.operations.feeds.site import warn_if_unguarded
+from hourglass.operations.feeds.unguarded_consumers import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.progress import AskConsent
 from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls

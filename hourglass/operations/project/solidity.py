@@ -1,11 +1,10 @@
-"""Installs the Solidity library in a Foundry project, and finds the project's flaws that an update of it cannot fix."""
+"""Installs the Solidity library in a Foundry project."""
 
 import json
-import os
 import posixpath
 import re
 import shutil
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from pathlib import Path
 
 from hourglass import __version__
@@ -22,18 +21,6 @@ VERSION_FILE = ".version"
 IMPORT = re.compile(r'^(import [^;"]*")([^"]+)(";)', re.MULTILINE)
 BUILD_PLACEHOLDER = re.compile(r'"\{\{(\w+)\.(abi|bytecode)\}\}"')
 """Stands for a bundled contract's ABI or creation code, so that scripts deploy the package's own builds."""
-FOREIGN_FOLDERS = frozenset({"lib", "node_modules", "dependencies", "out", "cache"})
-"""The top-level folders of a Foundry project that hold dependencies and build output."""
-GUIDE = "the manual's page archive/contracts#update-your-own-feed"
-NO_HALT = (
-    "calls `_move`, so the feed does not halt: after a move beyond its bounds, it serves the earlier price "
-    "as current"
-)
-NO_TABLE_CHECK = (
-    "does not call `_requireTableSurvivedResume`, so ejected operators can set a price after the guard's "
-    "resume"
-)
-_COMMENT_OR_STRING = re.compile(r"""//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'""", re.DOTALL)
 
 
 def install_library(project: Path) -> int:
@@ -108,24 +95,3 @@ def _resolve(importer: str, path: str) -> str:
         if path.startswith(".")
         else path
     )
-
-
-def find_outdated_contracts(project: Path) -> Iterator[tuple[Path, str]]:
-    """Yield each flaw with its file. The search is textual, and finds only direct heirs of the library's bases."""
-    for folder, subfolders, names in os.walk(project):
-        skipped = FOREIGN_FOLDERS if Path(folder) == project else ()
-        subfolders[:] = sorted(name for name in subfolders if name not in skipped and name[0] != ".")
-        for file in sorted(Path(folder, name) for name in names if name.endswith(".sol")):
-            if file.is_file() and os.access(file, os.R_OK):
-                yield from ((file, flaw) for flaw in _flaws(file.read_text("utf-8", "replace")))
-
-
-def _flaws(source: str) -> Iterator[str]:
-    code = _COMMENT_OR_STRING.sub(" ", source)
-    # A brace after a parenthesis opens named arguments, not the contract's body.
-    bases = set(re.findall(r"\w+", " ".join(re.findall(r"\bcontract\s+\w+\s+is\b((?:\(\s*\{|[^{])*)", code))))
-    calls = set(re.findall(r"\b(\w+)\s*\(", code))
-    if bases & {"BoundedPrices", "GuardedStream"} and "_move" in calls:
-        yield NO_HALT
-    if "GuardedStream" in bases and "_update" in calls and "_requireTableSurvivedResume" not in calls:
-        yield NO_TABLE_CHECK

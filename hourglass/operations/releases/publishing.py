@@ -50,14 +50,8 @@ from hourglass.operations.releases.history import (
 )
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.starter_admission import Listing, admit_starters, open_listings
-from hourglass.operations.releases.switching import (
-    Switch,
-    SwitchOptions,
-    open_bus,
-    plan_switch,
-    routine_step,
-    switch_to,
-)
+from hourglass.operations.releases.switch_plan import plan_switch, routine_step
+from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
 from hourglass.operations.review.network_checks import FUNDS_RULE, PlannedRegistration
 from hourglass.operations.review.offline import offline_findings

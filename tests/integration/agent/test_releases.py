@@ -57,7 +57,7 @@ from hourglass.chain.contracts.releases import Announcement
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.loop_time import loop_time
-from hourglass.checks.node.handlers import _check_directory
+from hourglass.checks.node.releases import _check_directory
 from hourglass.checks.results import CheckStatus
 from hourglass.cli.common.output import Format
 from hourglass.cli.nodes import agent_releases

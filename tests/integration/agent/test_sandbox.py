@@ -56,8 +56,8 @@ from agent.sandbox.quota import (
     TokenBucket,
     read_usage,
 )
-from hourglass.checks.node.handlers import check_sandbox
 from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.node.sandbox import check_sandbox
 from hourglass.checks.results import CheckStatus
 from hourglass.cli.local.handler_access import with_sandbox
 from hourglass.errors import ChainError, ConfigError, HandlerError

@@ -21,7 +21,7 @@ from agent.host.supervisor import HOST_STARTS
 from agent.performers.probe import probe_sandbox
 from agent.self_check import workers
 from agent.self_check.workers import WorkerCheck
-from hourglass.checks.node import handlers
+from hourglass.checks.node import sandbox
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 
@@ -97,12 +97,12 @@ async def test_agent_is_not_ready_while_hosts_cannot_start(
 
 
 async def test_doctor_reports_a_host_that_cannot_start(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(handlers, "probe_sandbox", AsyncMock())
-    monkeypatch.setattr(handlers, "protected_paths", lambda _: ())
+    monkeypatch.setattr(sandbox, "probe_sandbox", AsyncMock())
+    monkeypatch.setattr(sandbox, "protected_paths", lambda _: ())
     monkeypatch.setattr(sys, "executable", "/bin/false")
     settings = AgentConfig.model_construct(releases=cast("Any", object()), chain=cast("Any", None))
     with pytest.raises(ConfigError) as caught:
-        await anext(handlers.check_sandbox(cast("Any", SimpleNamespace(settings=settings))))
+        await anext(sandbox.check_sandbox(cast("Any", SimpleNamespace(settings=settings))))
     assert caught.value.reason is Reason.WORKER_CANNOT_START
 
 

@@ -20,7 +20,8 @@ from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.reading.history_probes import pinned_read_age_s
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.checks.node.chain import check_destination_chains, check_stream_feeds
+from hourglass.checks.node.destination_chains import check_destination_chains
+from hourglass.checks.node.feeds import check_stream_feeds
 from hourglass.checks.node.resources import NodeResources, OpenedResource
 from hourglass.checks.results import CheckResult, CheckStatus
 from hourglass.cli.common.context import Context

@@ -10,7 +10,7 @@ from support.chain.transported_tables import SET, keys, operator
 from support.servers.faulty_endpoint import faulty_endpoint
 
 from aggregator.sources.tasks import TaskResultSender
-from hourglass.avs.direct.local_tables import TaskTerms
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import signers_of

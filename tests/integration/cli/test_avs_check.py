@@ -15,13 +15,13 @@ from support.guides.avs_launch import Launch, join
 from support.guides.saved_launches import SavedLaunches
 from typer.testing import CliRunner
 
+from hourglass.avs.control import Strength, find_control
 from hourglass.avs.deployment import MACHINE, TIMELOCK
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.checks.avs import stake as stake_checks
-from hourglass.checks.avs.roles import Strength, find_control
 from hourglass.checks.avs.stake import (
     cheapest_quorum_loss,
     grade_concentration,

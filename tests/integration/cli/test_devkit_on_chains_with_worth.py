@@ -7,7 +7,7 @@ from support.chain.shared_chain import SharedChain
 from support.projects.devkit_project import KEYS, TEMPLATE, context
 from support.servers.faulty_endpoint import faulty_endpoint
 
-from hourglass.avs.direct.contracts import reject_anvil_accounts
+from hourglass.avs.direct.anvil_accounts import reject_anvil_accounts
 from hourglass.cli.devkit.context import load_settings_by_name, read_context
 from hourglass.cli.devkit.deployment import deploy_l2
 from hourglass.errors import ConfigError

@@ -22,7 +22,7 @@ from agent.config import AgentConfig
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.checks.node import handlers
+from hourglass.checks.node import handlers, sandbox
 from hourglass.checks.node.checks import run_checks
 from hourglass.checks.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.cli.common.network import load_network
@@ -67,8 +67,10 @@ def _probe_the_machine_once() -> Iterator[None]:
         return cached
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(handlers, "probe_sandbox", once(handlers.probe_sandbox))
-        patch.setattr(handlers, "probe_host", once(handlers.probe_host))
+        patch.setattr(sandbox, "probe_sandbox", once(sandbox.probe_sandbox))
+        probe_host = once(sandbox.probe_host)
+        patch.setattr(sandbox, "probe_host", probe_host)
+        patch.setattr(handlers, "probe_host", probe_host)
         yield
 
 

@@ -30,7 +30,7 @@ async def test_only_a_terminal_is_asked_and_only_about_a_new_contract(
     await author.user.run_json("deploy", "contracts")
     with monkeypatch.context() as terminal:
         stdin = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True), stdout=None, stderr=None)
-        for module in ("deploy.app", "common.output"):
+        for module in ("deploy.app", "common.confirmation"):
             terminal.setattr(f"hourglass.cli.{module}.sys", stdin)
         terminal.setattr("typer.confirm", lambda question, **_: questions.append(question))
         await said(author, "deploy", "contracts")

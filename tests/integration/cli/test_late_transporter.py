@@ -11,7 +11,7 @@ from support.guides.saved_launches import SavedLaunches
 
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.roots import UPDATER
-from hourglass.checks.node.chain import check_destination_chains
+from hourglass.checks.node.destination_chains import check_destination_chains
 from hourglass.checks.node.tables import check_table_supply
 from hourglass.common.timestamps import format_timestamp
 from hourglass.localnet.anvil import Anvil

@@ -20,7 +20,8 @@ from hourglass.localnet.deployment import OperatorRegistration, deploy_local
 from hourglass.localnet.local_network import start_destination_chain
 from hourglass.localnet.project.contracts import deploy_locally
 from hourglass.operations.feeds.consumers import ConsumerDeployer
-from hourglass.operations.feeds.site import DeploymentSite, is_unguarded_consumer
+from hourglass.operations.feeds.site import DeploymentSite
+from hourglass.operations.feeds.unguarded_consumers import is_unguarded_consumer
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts

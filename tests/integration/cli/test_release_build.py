@@ -12,7 +12,7 @@ from support.cases.wheel_samples import locked, write_wheel
 from support.commands import error_message, run
 
 from hourglass.errors import ReleaseError
-from hourglass.operations.releases import checking
+from hourglass.operations.releases import rehearsal
 
 pytestmark = pytest.mark.processes
 
@@ -160,16 +160,16 @@ def test_project_with_its_own_agent_module_is_loaded_in_the_sandbox(tmp_path: Pa
 async def test_loader_that_ends_without_a_verdict_gets_a_warning(tmp_path, monkeypatch, rival, cause):
     (tmp_path / "agent.py").write_text(rival)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    warning = await checking.load_bundle(release("", code=source("b''")), None, 1)
+    warning = await rehearsal.load_bundle(release("", code=source("b''")), None, 1)
     assert "not test-loaded in the sandbox" in warning
     assert cause in warning
 
 
 async def test_system_without_a_sandbox_hides_the_same_packages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(checking, "_load_confined", AsyncMock(return_value=None))
-    assert await checking.load_bundle(release("", code="import httpx\n" + source("b''")), None, 1) is None
+    monkeypatch.setattr(rehearsal, "_load_confined", AsyncMock(return_value=None))
+    assert await rehearsal.load_bundle(release("", code="import httpx\n" + source("b''")), None, 1) is None
     with pytest.raises(ReleaseError, match="'pytest' is neither bundled nor locked"):
-        await checking.load_bundle(release("", code="import pytest\n" + source("b''")), None, 1)
+        await rehearsal.load_bundle(release("", code="import pytest\n" + source("b''")), None, 1)
 
 
 def test_build_warns_about_what_handlers_lack_and_what_git_ignores(tmp_path: Path, index: Path) -> None:

@@ -95,7 +95,7 @@ async def test_without_declarations_a_script_needs_yes_only_to_end_something(
     monkeypatch.chdir(editor.write({"job": [on_event(100), on_event(200)]}))
     with monkeypatch.context() as terminal:
         stdin = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True), stdout=None, stderr=None)
-        for module in ("release.app", "common.output"):
+        for module in ("release.app", "common.confirmation"):
             terminal.setattr(f"hourglass.cli.{module}.sys", stdin)
         terminal.setattr("typer.confirm", lambda *_, **__: False)
         assert ((await run(editor, *publish)).exit_code, editor.sent) == (1, [])

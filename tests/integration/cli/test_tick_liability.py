@@ -7,7 +7,7 @@ from integration.cli.test_avs_slashing import start_drill
 from integration.cli.test_feed_audit import FORGERS, Oracle, build_workflow, single
 from support.guides.avs_launch import start_launch
 
-from hourglass.avs.slashing.signed_values import choose_terms
+from hourglass.avs.slashing.tick_liability import choose_terms
 from hourglass.certificate.submitted_ticks import find_ticks
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.feed_events import read_versions

@@ -1,6 +1,6 @@
 """Creates tasks in a real TaskMailbox."""
 
-from hourglass.avs.direct.local_tables import MAILBOX
+from hourglass.avs.direct.mailbox import MAILBOX
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox

@@ -21,7 +21,7 @@ from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder, write_durably
 from agent.releases.policy import Decision
 from hourglass.chain.contracts.releases import Announcement
-from hourglass.checks.node.handlers import _check_egress
+from hourglass.checks.node.releases import _check_egress
 from hourglass.cli.common.output import Format
 from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ConfigError

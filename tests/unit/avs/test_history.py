@@ -7,7 +7,8 @@ from typing import Any, cast
 
 import pytest
 
-from hourglass.avs.history import ROLE_GRANTED, Grants, LogCache, LogHistory
+from hourglass.avs.history import ROLE_GRANTED, Grants, LogHistory
+from hourglass.avs.log_cache import LogCache
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.timelock import ZERO_WORD, Operation, Timelock

@@ -25,12 +25,13 @@ from hourglass.chain.calls import FeeQuote
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.port import Block
 from hourglass.checks.node import account, operator_sets
-from hourglass.checks.node.chain import evaluate_clock
-from hourglass.checks.node.checks import CHECKS, check_running_node
+from hourglass.checks.node.checks import CHECKS
+from hourglass.checks.node.clock import evaluate_clock
 from hourglass.checks.node.journal import MEBIBYTE, check_disk_space, check_journal, evaluate_journal
 from hourglass.checks.node.keys import DAY_S, evaluate_expiry
 from hourglass.checks.node.operator_sets import check_table_freshness
 from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResource
+from hourglass.checks.node.running_node import check_running_node
 from hourglass.checks.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.cli.app import app
 from hourglass.cli.doctor import app as doctor_app

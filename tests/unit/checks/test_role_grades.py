@@ -2,7 +2,8 @@
 
 import pytest
 
-from hourglass.checks.avs.roles import Control, Strength, _grade_control
+from hourglass.avs.control import Control, Strength
+from hourglass.checks.avs.roles import _grade_control
 
 
 @pytest.mark.parametrize(

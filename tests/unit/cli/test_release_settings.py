@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from agent.config import AgentConfig
-from hourglass.checks.node.handlers import _check_operator_sets
+from hourglass.checks.node.releases import _check_operator_sets
 from hourglass.cli.nodes.agent import SettingsFile
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import load_node_settings

@@ -16,8 +16,8 @@ from agent.telemetry.refusal_log import RefusalLog
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import StepTimes
 from aggregator.session_driver import SessionDependencies, SessionDriver
-from hourglass.checks.node.checks import check_running_node
 from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResource
+from hourglass.checks.node.running_node import check_running_node
 from hourglass.checks.results import compute_grade
 from hourglass.errors import HourglassError
 from hourglass.monitoring.probe import check_node

@@ -5,7 +5,7 @@ from decimal import Decimal
 import pytest
 
 from hourglass import Context, Workflow
-from hourglass.operations.policies.objections import describe_changed_meaning
+from hourglass.operations.policies.meanings import describe_changed_meaning
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.release import with_release
 

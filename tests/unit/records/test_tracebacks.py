@@ -4,7 +4,8 @@ from support import samples
 from support.samples import OPERATORS
 
 from hourglass.records.answers import Problem, Source, responses_from_problems
-from hourglass.records.verdict import Traceback, explain, group_tracebacks, parse_tracebacks
+from hourglass.records.tracebacks import Traceback, group_tracebacks, parse_tracebacks
+from hourglass.records.verdict import explain
 
 
 def test_equal_tracebacks_are_grouped_and_a_past_failure_is_left_out() -> None:

@@ -9,7 +9,7 @@ import pytest
 from packaging.markers import Marker
 
 from hourglass.errors import ReleaseError
-from hourglass.operations.releases.checking import ignored_by_git
+from hourglass.operations.releases.git_ignore import ignored_by_git
 from hourglass.operations.releases.package_index import VARIABLES, find_index
 from hourglass.reasons import Reason
 from hourglass.releases.config import ReleaseConfig

@@ -14,7 +14,7 @@ from hourglass import moved_by
 from hourglass.cli.app import app
 from hourglass.cli.common.arguments import parse_seconds
 from hourglass.cli.common.settings_models import SettingsKind
-from hourglass.cli.config.app import build_schema
+from hourglass.cli.config.json_schema import build_schema
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import AlertsConfig

@@ -5,7 +5,9 @@ from textwrap import indent
 
 import pytest
 
-from hourglass.cli.workflow.review import as_json, print_review, review_workflow
+from hourglass.cli.workflow.review import review_workflow
+from hourglass.cli.workflow.review_json import as_json
+from hourglass.cli.workflow.review_text import print_review
 
 SOURCE = """
 import asyncio, contextlib

@@ -9,7 +9,9 @@ import pytest
 
 from agent.performers.source_files import hash_sources
 from agent.releases.policy import _hash_permissions
-from hourglass.cli.workflow.review import as_json, print_review, review_workflow
+from hourglass.cli.workflow.review import review_workflow
+from hourglass.cli.workflow.review_json import as_json
+from hourglass.cli.workflow.review_text import print_review
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import templates, write_project

@@ -24,9 +24,9 @@ from hourglass import (
     vote_counts,
 )
 from hourglass.avs.slashing.offences import Kind, find_excuse
-from hourglass.checks.avs.roles import describe_keyed_forgery
+from hourglass.checks.avs.slashing import describe_keyed_forgery
 from hourglass.errors import DefinitionError
-from hourglass.operations.policies.objections import describe_weakening
+from hourglass.operations.policies.tolerances import describe_weakening
 from hourglass.testing.handlers import agreed
 from hourglass.workflow.authoring.stake_tolerance import stake_tolerance
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition

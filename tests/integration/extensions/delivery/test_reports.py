@@ -23,7 +23,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.checks.node.chain import check_remote_deliveries
+from hourglass.checks.node.destination_chains import check_remote_deliveries
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome

@@ -8,12 +8,12 @@ from support.closed_port import CLOSED_URL
 from hourglass.certificate.ecdsa import address_of
 from hourglass.cli.common.network import (
     DEFAULT_NETWORK_FILE,
-    is_trusted_network,
-    link_network_file,
     load_network,
     load_network_if_any,
     load_paying_account,
 )
+from hourglass.cli.common.network_link import link_network_file
+from hourglass.cli.common.network_trust import is_trusted_network
 from hourglass.cli.common.secret_references import secret_references
 from hourglass.errors import ConfigError
 from hourglass.localnet.local_network import temporary_folder

@@ -18,7 +18,7 @@ from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from hourglass.avs.config import AvsConfig
 from hourglass.cli.common.settings_models import SettingsKind
-from hourglass.cli.config.app import build_schema
+from hourglass.cli.config.json_schema import build_schema
 from hourglass.errors import ConfigError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.settings import ProjectConfig

@@ -4,7 +4,7 @@ import pytest
 from rich.console import Console
 
 from hourglass import Context, Workflow
-from hourglass.cli.local.demo import ExecutionProgress, progress_lines
+from hourglass.cli.local.demo_progress import ExecutionProgress, progress_lines
 
 workflow = Workflow("prices")
 

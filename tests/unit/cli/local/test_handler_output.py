@@ -1,6 +1,6 @@
 """`hourglass dev` shows what handlers write once, however many operators run them."""
 
-from hourglass.cli.local.dev_output import HandlerOutput
+from hourglass.cli.local.handler_output import HandlerOutput
 from hourglass.project.tracebacks import LOAD_ERROR_PREFIX
 
 

@@ -21,7 +21,7 @@ from typer.testing import CliRunner
 
 from hourglass.cli.app import app
 from hourglass.cli.common.arguments import parse_since, resolve_operator
-from hourglass.cli.operators.score import format_missed_attempt, format_score_table, score_to_json
+from hourglass.cli.operators.score_rows import format_missed_attempt, format_score_table, score_to_json
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.records.scores import compute_scores
