@@ -117,7 +117,7 @@ class UnsignedBatch:
     """The files of a batch that another account must sign."""
 
     chain_id: int
-    sender: Address
+    signer: Address
     file: Path
     """The batch, in the format of the Safe's Transaction Builder."""
     calldata_file: Path

@@ -117,7 +117,7 @@ def batch_fields(batch: UnsignedBatch) -> dict[str, Any]:
     """Return a batch's files as JSON."""
     return {
         "chain": batch.chain_id,
-        "sender": str(batch.sender),
+        "sender": str(batch.signer),
         "file": str(batch.file),
         "calldata file": str(batch.calldata_file),
         "caveats": list(batch.caveats),
