@@ -202,6 +202,7 @@ class _Survey:
         self.facts = replace(self.facts, now=window.head.timestamp, runs=served, is_paused=is_paused)
         await self._add_triggers(window, latest, schedules, waiting)
         await self._read_chains(window, latest, days, schedules, renewal)
+        await self._add_vault_switch()
         await self._add_operators(latest)
 
     def _note_missing_settings(self) -> None:
@@ -270,6 +271,12 @@ class _Survey:
         self.facts = replace(
             self.facts, reports=reports, triggers=tuple(triggers), is_budget_exposed=is_exposed
         )
+
+    async def _add_vault_switch(self) -> None:
+        if (find_switch := self.sources.find_vault_switch) is not None:
+            with self.noting_failure("The next fee vault"):
+                switch = await find_switch(self.creator)
+                self.facts = replace(self.facts, vault_switch=switch)
 
     async def _add_operators(self, latest: RegisteredWorkflow) -> None:
         """Add the operator tables, and the operators' state on the bus."""

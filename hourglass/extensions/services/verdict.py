@@ -32,6 +32,7 @@ from hourglass.extensions.services.rules.outlook import (
     judge_coverage,
     judge_outlook,
     judge_shared_budget,
+    judge_vault_switch,
 )
 from hourglass.extensions.services.rules.phases import (
     current_reports,
@@ -122,6 +123,7 @@ def _judge_outlook(facts: ServiceFacts) -> list[ServiceProblem]:
     """Return the problems that lie ahead, and the notes, without duplicates."""
     outlook = [problem for receiver in facts.receivers for problem in judge_outlook(facts, receiver)]
     outlook += judge_shared_budget(facts)
+    outlook += judge_vault_switch(facts)
     outlook += judge_coverage(facts)
     outlook += note_harmless_failure(facts)
     outlook += note_failures_by_hand(facts)
