@@ -22,8 +22,10 @@ TIMELOCK = "TimelockController"
 REGISTRAR = "WorkflowAVSRegistrar"
 MANAGER = "LocalAllocationManager"
 PERMISSIONS = "LocalPermissionController"
-KEYS, TABLE_REGISTRY = "LocalKeyRegistrar", "LocalCrossChainRegistry"
-"""The stand-ins have the function signatures of EigenLayer's contracts, so their ABIs serve for both."""
+KEYS = "LocalKeyRegistrar"
+"""The mock has the function signatures of EigenLayer's `KeyRegistrar`, so its ABI serves for both."""
+TABLE_REGISTRY = "LocalCrossChainRegistry"
+"""The mock has the function signatures of EigenLayer's `CrossChainRegistry`, so its ABI serves for both."""
 MACHINE_ROLES = frozenset({"deliveries", "schedules", "reports", "fee_vault", "slasher", "judge"})
 """The roles of the contracts that serve only one state machine. A slasher's judge is permanent."""
 OWN_VERIFIERS: dict[Curve, str] = {"bn254": BN254_VERIFIER, "ecdsa": ECDSA_VERIFIER}
@@ -144,6 +146,7 @@ class AvsDeployment:
 
     config: AvsConfig
     avs: Address
+    """The AVS's address in EigenLayer."""
     sites: Mapping[int, AvsSite]
     is_recorded: bool = False
     """True if the record names the AVS's address, which it does once the AVS has had a state machine."""

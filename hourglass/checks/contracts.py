@@ -46,6 +46,7 @@ UNKNOWN_CODE_ADVICE = (
 )
 MAX_CHECKED_WORKFLOWS = 100
 Location = tuple[int, Address]
+"""A contract's chain ID and address."""
 
 
 async def check_contract_versions(resources: NodeResources) -> AsyncIterator[CheckResult]:

@@ -13,6 +13,7 @@ class CheckStatus(Enum):
     """The outcome of a check."""
 
     PASSES = "passes"
+    """The check found no problem."""
     WARNS = "warns"
     """The node works, but needs attention soon."""
     FAILS = "fails"
@@ -39,6 +40,7 @@ class Grade(Enum):
 
 
 MAX_WARNINGS_FOR_B = 2
+"""The maximum number of warnings for grade B."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,11 +51,13 @@ class CheckResult:
     seen: str
     """A sentence that describes what the check found."""
     reason: Reason | None = None
+    """The reason code, if one applies."""
     advice: str = ""
     """A remedy that overrides the reason code's default advice."""
     about: str = ""
     """The subject of the result, such as an endpoint or a file, for checks that yield several results."""
     check: str = ""
+    """The check's name."""
 
     @classmethod
     def from_error(cls, error: HourglassError, verdict: CheckStatus, about: str = "") -> "CheckResult":

@@ -20,6 +20,7 @@ from hourglass.settings.usage_errors import invalid_config_error
 EXIT_INTERRUPTED = 130
 """The exit code that shells expect after Ctrl-C."""
 DISK_FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
+"""Error numbers for a full disk or an exceeded disk quota."""
 
 app = typer.Typer(
     name="hourglass",

@@ -32,6 +32,7 @@ class Delivery:
     has_new_limit: bool = False
     gas_used: int = 0
     was_delivered: bool = False
+    """True if the consumer had the result already."""
     rejection: DeliveryRefusal | None = None
     """The reason why the consumer rejects the result, if it does."""
 

@@ -26,6 +26,7 @@ class KeyRotation:
     keys: OperatorKeys
     machine: EvmChain
     new: SecretKey
+    """The new BLS secret key."""
 
     @property
     def public_key(self) -> G1Point:

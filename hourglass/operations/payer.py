@@ -42,7 +42,8 @@ class ReportingSender(TransactionSender):
                 "network file and the environment."
             )
         sender = cls.from_config(chain, account, network.chain)
-        sender.progress, sender.advise = progress, network.chain.advice_for
+        sender.progress = progress
+        sender.advise = network.chain.advice_for
         return sender
 
     async def send(self, call: Call, cause: TransactionCause = TransactionCause.CREATOR) -> Receipt:

@@ -45,11 +45,13 @@ RECONNECT_DELAY_S = 1.0
 READ_TIMEOUT_S = 45.0
 """The read timeout. Aggregators send keep-alive comments, so a longer silence means that the connection is dead."""
 MAX_LINE_BYTES = 512 * 1024
+"""The maximum length of a line in an aggregator's event stream."""
 MIN_LINE_PAUSE_S = 0.001
 """The pause after each line from an aggregator. A line that took longer to parse is followed by a pause as long."""
 MAX_EXPLANATION_BYTES = 400
 """The length of an aggregator's error text that is read and logged."""
 SSE_DATA_PREFIX = b"data:"
+"""The prefix of a data line in a server-sent event."""
 SSE_NO_VALUE_PREFIX = b": waiting: "
 """The prefix of the comment in which an aggregator explains why it has no value."""
 MAX_FUTURE_SKEW_S = 60
@@ -57,17 +59,17 @@ MAX_FUTURE_SKEW_S = 60
 MAX_DELAY_S = 60
 """The seconds that a reader's default maximum age adds to the stream's interval."""
 ATTEMPT_CACHE_SIZE = 64
+"""The number of phase attempts whose signing parameters are cached."""
 TABLE_RECHECK_S = 30.0
 """The time after which a reader checks again that an operator table is not disabled."""
 VERSION_POLL_S = 1.0
 """The minimum time between checks for a new version of the workflow."""
 MAX_PENDING_VERSIONS = 3
 """The maximum number of new workflow versions to stay subscribed to while waiting for their first value."""
-SWITCH_GRACE_S, SWITCH_POLL_S = 2.0, 0.05
-"""The timeout and the poll interval, in seconds, used when a stream switches to a new workflow version.
-
-The new version's first value is held back until the old version's earlier values arrive, or until the timeout.
-"""
+SWITCH_GRACE_S = 2.0
+"""How long a new version's first value is held back until the old version's earlier values arrive."""
+SWITCH_POLL_S = 0.05
+"""The poll interval during that wait."""
 MISSING_KEY_GRACE_S = 0.25
 """The time for which a tick that lacks a chosen key is held back, in case another aggregator proves the key."""
 

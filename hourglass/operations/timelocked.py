@@ -19,6 +19,7 @@ class OwnerStep:
     state: Literal["done", "scheduled", "waiting"]
     """The calls have taken effect, were scheduled by this step, or were scheduled earlier and are not due yet."""
     receipt: Receipt | None = None
+    """The receipt of the last transaction, if one was sent."""
     timelock: Address | None = None
     operation: bytes = b""
     ready_at: int = 0

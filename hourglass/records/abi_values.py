@@ -61,7 +61,9 @@ def _format_dynamic_tuple(words: Sequence[bytes], depth: int) -> list[str]:
             break
         start, remainder = divmod(int.from_bytes(word, "big"), WORD_BYTES)
         if not remainder and max(index, previous) < start < len(words):
-            starts[index], previous, head_size = start, start, min(head_size, start)
+            starts[index] = start
+            previous = start
+            head_size = min(head_size, start)
     if not starts or depth >= MAX_DEPTH:
         raise ValueError("the words have no offset, or are nested too deeply")
     spans = dict(zip(starts, pairwise([*starts.values(), len(words)]), strict=True))

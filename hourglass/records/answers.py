@@ -30,6 +30,7 @@ BUS_FAILURE_CODES = frozenset(
         Reason.BUS_UNTRUSTED,
     )
 )
+"""Reason codes that mean a node cannot use the bus."""
 
 
 class Source(Enum):

@@ -18,6 +18,7 @@ class ApprovalState:
     approved: tuple[Address, ...]
     """The approvers whose approvals an aggregator has received."""
     missing: tuple[Address, ...]
+    """The approvers with no known approval."""
 
     def describe(self, names: Mapping[str, str]) -> str:
         """Describe the state, for example "1 of 2 approvals: alice has approved; bob and carol have not"."""

@@ -38,6 +38,7 @@ class CertifiedResult:
     round: Round
     result: bytes
     at: ChainTime
+    """Timestamp of the block that included the result."""
     signers: frozenset[Address] | None = None
     """The certificate's signers. None if the certificate has not been read or was not found in the transaction."""
 

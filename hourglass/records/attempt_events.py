@@ -43,6 +43,7 @@ class PhaseInputs:
     payload: bytes = b""
     dependency_results: tuple[tuple[PhaseIndex, bytes | None], ...] = ()
     trigger_data: bytes | None = None
+    """The data with which a trigger source activated the phase, if any."""
 
 
 @dataclass(frozen=True, slots=True)

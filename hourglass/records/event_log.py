@@ -47,6 +47,7 @@ class EventLog:
     is_cut_short: bool = False
     """True if `read_latest` stopped at the budget of `one_reading`."""
     earliest_block_read: BlockNumber = BlockNumber(0)
+    """The earliest block that `read_latest` has read."""
     _times: dict[BlockNumber, ChainTime] = field(default_factory=dict)
     _last_block_read: BlockNumber | None = None
 
@@ -71,7 +72,8 @@ class EventLog:
         head = await self.chain.head()
         if self._last_block_read is None:
             self.events = list(await events_of_execution(self.chain, execution_id))
-            self._last_block_read, self.now = head.number, head.timestamp
+            self._last_block_read = head.number
+            self.now = head.timestamp
         else:
             await self._read_forward(partial(self.chain.execution_events, execution_id), head.number, head)
         return self._validate_events(head)
@@ -89,7 +91,9 @@ class EventLog:
             await self._read_forward(self.chain.events, head.number, head)
             self.events = self._events_excluding(self._missing_start_events())
             return self._validate_events(head)
-        self.now, found, deployed = head.timestamp, list[LoggedEvent](), await self.chain.start_block()
+        deployed = await self.chain.start_block()
+        self.now = head.timestamp
+        found = list[LoggedEvent]()
         first = max(since, deployed)
         count = await self.count(head.number)
         started = 0
@@ -124,7 +128,8 @@ class EventLog:
         self.rewind_to(first)
         async for _, events in search_in_ranges(read, first, head.number):
             self.events += events
-        self._last_block_read, self.now = head.number, head.timestamp
+        self._last_block_read = head.number
+        self.now = head.timestamp
 
     async def backfill(self, workflow_id: WorkflowId | None = None) -> None:
         """Complete the log by fetching the earlier events of executions whose start has not been read.
@@ -169,6 +174,7 @@ class EventLog:
         return head.number
 
     def _missing_start_events(self) -> tuple[ExecutionId, ...]:
+        """Return the executions that have events in the log but no start event."""
         started = {
             logged.event.execution_id
             for logged in self.events

@@ -208,7 +208,10 @@ def format_arguments(parameters: Sequence[Parameter], data: bytes, topics: Seque
 
     def join(members: Iterable[Parameter], heads: Iterator[int], base: int) -> str:
         shown = takewhile(lambda _: values_left > 0, members)
-        return ", ".join(f"{each.name}=" * bool(each.name) + describe(each, heads, base) for each in shown)
+        return ", ".join(
+            (f"{parameter.name}=" if parameter.name else "") + describe(parameter, heads, base)
+            for parameter in shown
+        )
 
     def describe(parameter: Parameter, heads: Iterator[int], base: int) -> str:
         """Format the value at the next of the `heads`. Offsets count from `base`."""

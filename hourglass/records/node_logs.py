@@ -40,11 +40,14 @@ class LogLine:
 
     node: str
     at: float
+    """The line's Unix timestamp, by the clock of the node that wrote it."""
     event: str
     reason: str
+    """The reason code, or an empty string if the line has none."""
     detail: str
     error: str = ""
     execution_id: ExecutionId | None = None
+    """The execution that the line refers to, if any."""
     phase: PhaseIndex | None = None
     attempt: int | None = None
 

@@ -9,6 +9,7 @@ from pydantic import Field, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
 MAX_PROGRESS_EXECUTIONS = 16
+"""The most executions that one request may name."""
 MAX_DETAIL_CHARS = 1_000
 MAX_REVERT_BYTES = 512
 """Room for the longest error of a forwarder."""

@@ -22,11 +22,10 @@ MAX_INLINE_HEX_CHARS = len("0x") + 16
 """Maximum number of characters of a hex value quoted in a sentence."""
 MAX_BYTES = 32
 """Values longer than this are truncated when displayed in hexadecimal."""
-SERIES, LATEST = "series", "latest value"
-"""The values of `DecodedResult.form` for the result of a CONTINUOUS phase.
-
-SERIES is a result that holds the values of many ticks. LATEST is a result that holds only the latest value of a stream.
-"""
+SERIES = "series"
+"""The `DecodedResult.form` of a CONTINUOUS phase's result that holds the values of many ticks."""
+LATEST = "latest value"
+"""The `DecodedResult.form` of a CONTINUOUS phase's result that holds only the latest value of a stream."""
 MAX_NUMBER = 10**40
 """The upper limit for displaying a result as a number. Larger values are more likely to be hashes or addresses."""
 
@@ -40,9 +39,11 @@ class DecodedResult:
     """The type that the bytes were decoded as, such as "text" or "number"."""
     value: str
     number: int | None = None
+    """The value, if it is a number."""
     stops: bool = False
     """True if this tick's value ends the series."""
     items: tuple[str, ...] | None = None
+    """The items as text, if the value is a list."""
 
     @property
     def full_text(self) -> str:
@@ -146,5 +147,8 @@ def common_prefix_length(first: AnyStr, second: AnyStr) -> int:
     high = min(len(first), len(second))
     while low < high:
         middle = (low + high + 1) // 2
-        low, high = (middle, high) if first[:middle] == second[:middle] else (low, middle - 1)
+        if first[:middle] == second[:middle]:
+            low = middle
+        else:
+            high = middle - 1
     return low

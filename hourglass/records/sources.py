@@ -121,6 +121,7 @@ class Sources:
         snapshots: list[dict[str, Any]],
         on_bus: "tuple[BusMessages, AgentStreamPositions] | None",
     ) -> Verdict:
+        """Return the verdict on a CONTINUOUS attempt, with the verdicts on its ticks and a stream's health."""
         attempt = verdict.attempt
         health = freshest_health(snapshots_for_attempt(snapshots, attempt)) if attempt.is_open else None
         ticks = []

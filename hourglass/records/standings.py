@@ -117,6 +117,7 @@ class Latency:
 
     ms: int
     timeout_ms: int
+    """The attempt's total time limit."""
     is_measured: bool
     """True if `ms` was measured from bus messages. If False, `ms` is only an upper bound, taken from when the result
     was mined.
@@ -312,6 +313,7 @@ class _ParticipationClassifier:
     """The digest of the certified result, or None if there is no result."""
     answers: Mapping[Address, OperatorResponse]
     responders: Sequence[Address]
+    """The operators that observed or signed anything."""
     asked_at: float | None
     tick_signers: Mapping[Tick, set[Address]]
     """Maps each certified tick to the operators known to have signed it."""

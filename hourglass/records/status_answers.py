@@ -22,11 +22,10 @@ from hourglass.workflow.streams.series import TickValue
 
 Snapshot = Mapping[str, Any]
 """One phase attempt as reported by one aggregator."""
-FIRST_SIGNATURE, LAST_SIGNATURE = "first attestation", "last attestation"
-"""The keys under which an aggregator's snapshot reports the times of the first and the last signature.
-
-Both keys are in the snapshot's `journey` field.
-"""
+FIRST_SIGNATURE = "first attestation"
+"""The key of the first signature's time, in the `journey` field of an aggregator's snapshot."""
+LAST_SIGNATURE = "last attestation"
+"""The key of the last signature's time, in the same field."""
 
 
 def snapshots_for_attempt(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[Snapshot]:

@@ -48,6 +48,7 @@ START_EVENT = PhaseStarted.__name__
 END_EVENTS = frozenset(
     event_type.__name__ for event_type in (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped)
 )
+"""Names of the events that end an attempt."""
 NOT_COUNTED = "NotCounted"
 """The entry type for a response that an aggregator reports as missing or invalid."""
 COLUMN_FIELDS = frozenset({"execution_id", "phase_index", "attempt", "workflow_id"})
@@ -76,6 +77,7 @@ class TimelineEntry:
     block: BlockNumber | None = None
     tx: str = ""
     reason: str = ""
+    """The reason code of a log line, if it has one."""
     data: tuple[tuple[str, Any], ...] = field(default=(), compare=False)
     """The full values as (name, value) pairs. `detail` shows them in human-readable, possibly truncated form."""
 

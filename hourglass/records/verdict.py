@@ -113,6 +113,7 @@ class Verdict:
     ticks: tuple["Verdict", ...] = ()
     """For a CONTINUOUS attempt, the verdict on each tick whose state is known, in order."""
     stream: StreamHealth | None = None
+    """The health of a running stream, if an aggregator reports it."""
     tracebacks: tuple[dict[str, Any], ...] = ()
     """The most common exceptions of the failing operators, as JSON."""
 

@@ -12,8 +12,10 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, C
 
 MAILBOX = "TaskMailbox"
 TWO_THIRDS = BasisPoints(6_667)
-NONE, STAKE_PROPORTION_THRESHOLD = 0, 1
-"""Values of the TaskMailbox's `ConsensusType` enum."""
+NONE = 0
+"""The TaskMailbox's `ConsensusType` that checks no threshold."""
+STAKE_PROPORTION_THRESHOLD = 1
+"""The TaskMailbox's `ConsensusType` that requires a share of the stake."""
 HOOK = "FlatFeeHook"
 NO_FEE = 0
 

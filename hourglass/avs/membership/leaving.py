@@ -64,7 +64,9 @@ class Leaving:
     """One operator's way out of operator sets."""
 
     source: EvmChain
+    """The state machine's chain."""
     keys: OperatorKeys
+    """The operator on the stake chain."""
     sets: Sequence[OperatorSetId]
     progress: Progress
     destinations: Destinations

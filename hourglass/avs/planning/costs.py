@@ -15,8 +15,10 @@ from hourglass.chain.transactions.storage_costs import read_storage_prices_or_de
 from hourglass.errors import ChainError, ConfigError
 from hourglass.settings.usage_errors import invalid_config_error
 
-CALL_GAS, CALL_SLOTS = 130_000, 4
-"""A typical configuration call, for endpoints that cannot simulate."""
+CALL_GAS = 130_000
+"""The gas of a typical configuration call, for endpoints that cannot simulate."""
+CALL_SLOTS = 4
+"""The new storage slots that such a call writes."""
 
 
 @dataclass(frozen=True, slots=True)

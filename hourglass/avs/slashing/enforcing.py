@@ -28,6 +28,7 @@ class Accusation:
     slashed: SlashedSet
     signed: SignedValue
     terms: SlasherTerms
+    """The current slasher's terms."""
     description: str
 
     @classmethod

@@ -49,6 +49,7 @@ class Payout:
     """The stake of one executed slash."""
 
     number: int
+    """EigenLayer's ID of the slash."""
     first_block: int
     """The first block from the head onward that accepts `call`."""
     expected_at: int

@@ -87,6 +87,7 @@ class SlashingScope:
     """The contracts to which a genuine slasher and its judges are bound."""
 
     history: LogHistory
+    """The stake chain's logs."""
     manager: Address
     key_registrar: Address
     state_machine: Address | None

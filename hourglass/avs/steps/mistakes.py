@@ -10,8 +10,10 @@ from hourglass.common.amounts import format_units
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
-LEAST_TOKENS_EXPONENT, MOST_TOKENS_EXPONENT = -3, 11
-"""A plausible minimum stake lies between these powers of ten, in whole tokens. Beyond them, the unit is wrong."""
+LEAST_TOKENS_EXPONENT = -3
+"""A minimum stake below this power of ten, in whole tokens, is probably written in the wrong unit."""
+MOST_TOKENS_EXPONENT = 11
+"""A minimum stake above this power of ten, in whole tokens, is probably written in the wrong unit."""
 GAS_PRICE_ORACLE = Address.parse("0x420000000000000000000000000000000000000F")
 """A predeploy of every OP Stack chain."""
 

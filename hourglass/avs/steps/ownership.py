@@ -16,6 +16,7 @@ from hourglass.workflow.identifiers import Address
 OWNER_ROLES = {
     name: keccak(f"{name.upper()}_ROLE".encode()) for name in ("proposer", "executor", "canceller")
 }
+"""The owner's roles in a timelock."""
 
 
 async def assign_roles(deployment: AvsDeployment) -> Findings:

@@ -100,6 +100,7 @@ async def _appointees(deployment: AvsDeployment) -> list[Address]:
 
 
 async def _grade(holders: list[Holder]) -> AsyncIterator[CheckResult]:
+    """Yield one result for each account, for all of its roles together."""
     grouped: defaultdict[tuple[int, Address], list[Holder]] = defaultdict(list)
     for holder in holders:
         grouped[holder.site.chain_id, holder.account].append(holder)

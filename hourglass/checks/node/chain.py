@@ -46,6 +46,7 @@ class ProbeResult:
     chain_id: int
     head: Block
     latency_s: float
+    """Seconds that the endpoint took to return its head block."""
     announces: bool | None = None
     """True if the endpoint accepts `newHeads` subscriptions. None for HTTP, which has no subscriptions."""
     lag: ChainError | None = None

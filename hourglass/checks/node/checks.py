@@ -68,6 +68,7 @@ class Check:
 
     name: str
     nodes: frozenset[NodeType]
+    """The node types to which the check applies."""
     run: Callable[[NodeResources], AsyncIterator[CheckResult]]
     """The read-only function that runs the check. Yields nothing if the checked feature is not configured."""
     status_on_error: CheckStatus

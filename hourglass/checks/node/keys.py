@@ -20,6 +20,7 @@ from hourglass.secrets.files import read_headers
 from hourglass.settings.exposed_secrets import chmod_command, exposed_secrets, referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
+"""The settings that hold the paths of this node's TLS certificates."""
 COLD_NOTE = (
     ". The settings name no account key, as recommended. Other nodes need release 0.7.0 or later to count this node's "
     "observations."

@@ -73,6 +73,7 @@ class OperatorFolder:
     path: Path
     invitation: Invitation
     _generated: SigningAccount | None = None
+    """The account that `draft` created for a new operator."""
 
     @property
     def settings_file(self) -> Path:
@@ -195,7 +196,9 @@ class OperatorFolder:
             write_private_file(path, encrypt_keystore(key or new_key(kind), DEFAULT_FORMAT[kind], password))
 
     def _set_entry(self, entry: OperatorSetConfig) -> dict[str, Any]:
-        setting, field = ("bls_key", "keystore") if entry.curve == "bn254" else ("ecdsa_key", "file")
+        is_bls = entry.curve == "bn254"
+        setting = "bls_key" if is_bls else "ecdsa_key"
+        field = "keystore" if is_bls else "file"
         key = {
             field: str(self._signing_key(entry.id, entry.curve)),
             "password_file": str(self._password_file),

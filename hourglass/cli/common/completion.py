@@ -24,8 +24,11 @@ REQUEST_TIMEOUT_S = 0.5
 """Timeout for RPC requests. It is short because the user is waiting at the prompt."""
 RECENT_BLOCKS = 5_000
 MAX_EXECUTIONS = 20
+"""Maximum number of executions to suggest, latest first."""
 MAX_FILES = 500
+"""Maximum number of Python files to search."""
 MAX_FILE_BYTES = 1024 * 1024
+"""Python files larger than this are skipped."""
 WORD = r"[\w@%+=:,./][\w@%+=:,./-]*"
 SHELL_SAFE_PATTERN = re.compile(f"{WORD}( {WORD})*")
 """Matches text that has no shell metacharacters, and is therefore safe to suggest.

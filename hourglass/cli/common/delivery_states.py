@@ -39,6 +39,7 @@ from hourglass.workflow.streams.series import sends_calls
 DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
 UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
+"""The errors with which consumer contracts reject an execution from an untrusted initiator."""
 BLOCKED = "it will not be delivered"
 VOID_ERROR = "CallVoid("
 VOID = "another call for the same need has already acted"
@@ -119,6 +120,7 @@ class FeedDelivery(DeliveryState):
     """The state of a stream's feed. `is_delivered` is True if the feed needs no update."""
 
     sends_calls: bool = False
+    """True for the forwarder of a `watch`."""
 
     def __str__(self) -> str:
         feed = f"{self.consumer} on chain {self.chain_id}"
@@ -295,6 +297,7 @@ async def _with_guard(
 
 
 def _with_aggregator_report(state: DeliveryState, report: dict[str, Any]) -> DeliveryState:
+    """Return the state with the error and next step from an aggregator's report."""
     match report["state"]:
         case "given up":
             next_step = f"given up after {report['tries']} tries"

@@ -42,6 +42,7 @@ MAX_RESULT_CHARS = 120
 ASCII_BOX_CHARS = str.maketrans("┏┳┓┡╇┩└┴┘━─┃│", "+-+|+|+-+--||")
 """ASCII replacements for box-drawing characters, for terminals without Unicode."""
 ASCII_FALLBACKS = dict(zip("✓✗→≈≤–—·━│█░‖", "+x>~<----|#.|", strict=True)) | {"…": "..."}
+"""ASCII replacements for other non-ASCII symbols."""
 
 
 def enable_ascii_fallback() -> None:
@@ -84,6 +85,7 @@ def _format_row(row: dict[str, Any], columns: Sequence[str]) -> str:
 
 
 def _render_table(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Render a table as a list of lines. The first row is the header."""
     cells = [
         [[sanitize_for_terminal(line) for line in cell.expandtabs().splitlines()] or [""] for cell in row]
         for row in rows

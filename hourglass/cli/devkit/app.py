@@ -36,6 +36,7 @@ ContextName = Annotated[
 ]
 DEVNET = "devnet"
 PYTEST_NO_TESTS_EXIT_CODE = 5
+"""The exit code of pytest when it collects no tests."""
 RECIPE = """\
 devkit avs create --template-url {url} --template-version {tag} my-avs
 cd my-avs

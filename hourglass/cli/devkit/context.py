@@ -30,6 +30,7 @@ TASK_HOOK = "avsTaskHook"
 """The name of the hook with which the stock Hourglass template configures EigenLayer's TaskMailbox."""
 CONTEXTS_FOLDER = Path("config/contexts")
 SETTINGS_FOLDER = Path(".hourglass/context")
+"""The folder of the project's own settings, one file per context."""
 Layer = Literal["l1", "l2"]
 
 

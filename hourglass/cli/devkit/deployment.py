@@ -60,6 +60,7 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, CurveType, OperatorSetId
 
 ABI_FOLDER = Path("contracts/abi")
+"""The folder from which DevKit reads contract ABIs."""
 MACHINE = "WorkflowStateMachine"
 REGISTRAR_NAME = "workflowAVSRegistrar"
 """DevKit identifies the registrar as the deployed contract whose name contains "avsregistrar"."""

@@ -59,6 +59,7 @@ async def run_task(
 
 
 def _decode_events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
+    """Decode the logs, and return the fields of each mailbox event with this name."""
     decoded = (
         decode_log(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox
     )

@@ -113,6 +113,7 @@ class AttemptFilter:
     limit: int
     since: str | None
     limit_lookback: bool
+    """True to limit the search to `DEFAULT_LOOKBACK`."""
     creator: str | None = None
 
 

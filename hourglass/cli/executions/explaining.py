@@ -112,7 +112,8 @@ async def explain(
             row["cause"] = state.failure_reason.code
     elif state is None and lost is not None:
         lost_row = explanation_to_json(lost, {})
-        row["cause"], row["advice"] = lost_row["cause"], lost_row["advice"]
+        row["cause"] = lost_row["cause"]
+        row["advice"] = lost_row["advice"]
     if departures is not None:
         row["sentence"] += f" {departures.describe(network.names)}"
         row["departed"] = [str(operator) for operator in departures.operators]

@@ -35,6 +35,7 @@ HTTP_ERROR_HINTS = {
     403: "serves its console only to its own machine: set `console.token_file` in the aggregator's settings",
     404: "does not know this execution, or has no console",
 }
+"""Explanations of an aggregator's HTTP error statuses, by status code."""
 NO_BUS_WARNING = (
     "Without the bus, the recording contains only on-chain data: inputs, results and certificates, but no operator "
     "responses. A replay can still test deterministic handlers, but not reducers."

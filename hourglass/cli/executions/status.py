@@ -54,6 +54,7 @@ FINAL_STATE_EXIT_CODES = {
     "VERIFIED": Exit.FINE,
     "EXPIRED": Exit.FAILED,
 }
+"""The exit code for each final state of an execution or TaskMailbox task."""
 
 
 class State(Enum):
@@ -352,6 +353,7 @@ async def _read_phases(
     log: "EventLog",
     names: "NameReader",
 ) -> StatusSnapshot:
+    """Read the phases of an execution, or the state of a TaskMailbox task."""
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash
     from hourglass.cli.common.aggregator_reports import fetch_phase_reports

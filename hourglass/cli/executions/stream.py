@@ -167,6 +167,7 @@ def _print_value(
     decimals: int | None = None,
     names: CallNames | None = None,
 ) -> None:
+    """Print a tick. `names` is given for a `watch`."""
     signed = proof.signed
     calls = None
     if names is not None:

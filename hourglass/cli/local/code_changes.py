@@ -361,4 +361,5 @@ def _print_register_command(spec: str) -> None:
 
 
 def _relative_paths(text: str) -> str:
+    """Make the paths in the text relative to the current folder."""
     return text.replace(f"{Path.cwd()}/", "")

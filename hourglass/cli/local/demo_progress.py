@@ -40,6 +40,7 @@ class ExecutionProgress:
     rows: Sequence[StatusRow]
     aggregator_rows: Sequence[StatusRow]
     phases: Sequence[Phase[Any]]
+    """The workflow's phases."""
 
     @property
     def outvoted_operators(self) -> set[str]:
@@ -112,7 +113,7 @@ def _action_cell(known: Sequence[StatusRow]) -> Text:
         MISSED_TICK_MARK if row["missed"] else low if row["value"] == "0x" else high for row in shown
     )
     return Text.assemble(
-        (line, "cyan"), (f" {line.count(high)} of {len(line)} checks found work" * bool(line), "bold")
+        (line, "cyan"), (f" {line.count(high)} of {len(line)} checks found work" if line else "", "bold")
     )
 
 

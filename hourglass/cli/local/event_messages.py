@@ -53,7 +53,9 @@ class EventMessages:
     """Turns chain events into messages for the user."""
 
     workflows: Collection[str]
+    """The names of the workflows to report."""
     contracts: Mapping[Address, str]
+    """The project's contract names, by address."""
     names: CallNames = field(default_factory=CallNames)
     _running: dict[ExecutionId, tuple[WorkflowId, WorkflowDefinition]] = field(default_factory=dict)
     """Maps each execution to its workflow as registered on-chain. The local workflow file may have been edited since.
@@ -62,6 +64,7 @@ class EventMessages:
     _results: dict[tuple[ExecutionId, PhaseIndex], bytes] = field(default_factory=dict)
     """Phase results that have not been delivered yet."""
     _reported_failures: set[tuple[ExecutionId, PhaseIndex, str]] = field(default_factory=set)
+    """The delivery failures that were already reported, each with its execution and phase."""
 
     def track(self, execution: ExecutionId, workflow_id: WorkflowId, workflow: WorkflowDefinition) -> None:
         """Start tracking an execution, if its workflow is one of those to report."""

@@ -43,12 +43,18 @@ from hourglass.operations.services.monitor import ServiceMonitor, list_declared_
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
-OWNER, OWNER_KEY = MORE_ACCOUNTS["payer"], "payer/account.key"
+OWNER = MORE_ACCOUNTS["payer"]
 """The account that stands for the multisig in a project's `owners`. It has no other role in the AVS."""
+OWNER_KEY = "payer/account.key"
+"""The relative path of that account's key file."""
 STORY_ACCOUNTS = 9
 STORY_WEI = 10**22
-POLL_S, PATIENCE_S, PATIENCE_BLOCKS = 2.0, 30.0, 10
-"""A service has this long, and this many blocks, to recover from a problem, and to act after the story."""
+POLL_S = 2.0
+"""The interval between two checks of the services."""
+PATIENCE_S = 30.0
+"""A service has this long to recover from a problem, and to act after the story."""
+PATIENCE_BLOCKS = 10
+"""The number of block times that are added to `PATIENCE_S`."""
 
 
 async def run_rehearsal(

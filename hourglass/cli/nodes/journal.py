@@ -16,6 +16,7 @@ from hourglass.common.timestamps import MAX_TIMESTAMP, format_timestamp
 from hourglass.settings.usage_errors import invalid_config_error
 
 SQLITE_HEADER = b"SQLite format 3\0"
+"""The SQLite file header, with which every journal starts."""
 
 app = typer.Typer()
 

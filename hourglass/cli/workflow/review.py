@@ -78,6 +78,7 @@ class WorkflowReview:
     tolerances: Mapping[int, StakeTolerance] = field(default_factory=dict)
     """For each phase with a reducer, how much dishonest stake the reducer tolerates. The keys are phase indices."""
     value_types: Sequence[ValueType[Any]] = ()
+    """The type that each phase's handler returns."""
     month: MonthlyCosts | None = None
     """The cost of the time-based schedules that the workflow's code declares, if there are any."""
     funding: FundingReview | None = None

@@ -17,8 +17,10 @@ from hourglass.errors import ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, WorkflowId
 
-FIRST_VERSION, SECOND_VERSION = Build("ExecutionCover", "babd88a9"), Build("ExecutionCover", "f1ac5e8d")
-"""Replaced builds. They cannot be upgraded, and their deployments may still hold deposits and insurance."""
+FIRST_VERSION = Build("ExecutionCover", "babd88a9")
+"""A replaced build. It cannot be upgraded, and its deployments may still hold deposits and insurance."""
+SECOND_VERSION = Build("ExecutionCover", "f1ac5e8d")
+"""The build that followed `FIRST_VERSION`. It has been replaced too, with the same consequences."""
 BASIS_POINTS = 10_000
 LEGACY_READ_CONCURRENCY = 16
 """Number of offers that are read concurrently from the first version of the contract, which returns one per call."""
@@ -95,12 +97,12 @@ class EvmCover(DeployedContract):
         """Return the offers for one workflow, or for all workflows, cheapest first."""
         found: list[CoverOffer] = []
         # Offers are numbered from 0 without gaps and are never removed.
-        is_first_version = self.contract is FIRST_VERSION.contract
-        size, page_from = (
-            (LEGACY_READ_CONCURRENCY, self._read_legacy_page)
-            if is_first_version
-            else (PAGE_SIZE, self._read_page)
-        )
+        if self.contract is FIRST_VERSION.contract:
+            size = LEGACY_READ_CONCURRENCY
+            page_from = self._read_legacy_page
+        else:
+            size = PAGE_SIZE
+            page_from = self._read_page
         while not len(found) % size and (page := await page_from(len(found))):
             found += page
         wanted = [offer for offer in found if workflow_id in (None, offer.workflow_id)]

@@ -199,6 +199,7 @@ class ServiceFacts:
     creator: Address | None
     now: int = 0
     declared_triggers: int = 0
+    """The number of triggers in the author's project."""
     missing_receivers: tuple[str, ...] = ()
     """A phrase for each consumer or feed that the project declares, and the latest version lacks."""
     token_calls: frozenset[tuple[str, int | None, str]] = frozenset()
@@ -212,6 +213,7 @@ class ServiceFacts:
     lacks_history: bool = False
     """True if executions and effects before `cut_at` may be missing, so that their absence proves nothing."""
     is_paused: bool = False
+    """True if the state machine is paused."""
     triggers: tuple[Trigger, ...] = ()
     runs: tuple[Run, ...] = ()
     """The most recent executions, also of each payload that is judged separately, latest first."""
@@ -224,6 +226,7 @@ class ServiceFacts:
     tables: tuple[TableUse, ...] = ()
     funds: tuple[ServiceFunds, ...] | None = None
     reports: tuple[Progress, ...] = ()
+    """The reports of the aggregators that responded."""
     presence: OperatorPresence | None = None
     unread: tuple[str, ...] = ()
     is_budget_exposed: bool = False

@@ -38,6 +38,7 @@ class ServiceProblem:
     """One reason why a service is not healthy."""
 
     state: ServiceState
+    """The state that this problem alone would cause."""
     reason: Reason
     detail: str
     """A sentence with the values. It can quote names and errors from the author's workflow and contracts."""
@@ -52,6 +53,7 @@ class ServiceEffect:
     description: str
     """A phrase such as "delivered to 0x…"."""
     result: str = ""
+    """The decoded result or price, if it is known."""
     receiver: Address | None = None
     calls: tuple[Call, ...] = ()
     """The calls that a forwarder made, if they are known."""

@@ -57,12 +57,16 @@ from hourglass.workflow.execution.recovery import Step
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex
 from hourglass.workflow.schedules.terms import DAY_S, occurrences_per_day
 
-MIN_DAYS, MAX_DAYS = 7, 62
-"""The days of history that are read: more than the minimum only for a long execution or a rare schedule."""
+MIN_DAYS = 7
+"""The days of history that are read for every service."""
+MAX_DAYS = 62
+"""The most days of history that are read. Only a long execution or a rare schedule needs more than the minimum."""
 MAX_LOCKS = 100
 """The most running executions of events whose locked ether is read."""
-YOUNG_S, YOUNG_BLOCKS = 2 * DAY_S, 14_400
+YOUNG_S = 2 * DAY_S
 """The age up to which a service's searches stop at the budget. Later, a daily check could otherwise never catch up."""
+YOUNG_BLOCKS = 14_400
+"""A service with fewer blocks to search counts as young at any age."""
 
 
 @dataclass(slots=True)
@@ -342,6 +346,7 @@ class _Survey:
         schedules: Sequence[ScheduleOverview],
         renewal: RenewalAccount | None,
     ) -> None:
+        """Read the receivers and the funds on every chain."""
         sources = self.sources
         failures = len(self.facts.unread)
         lifetime = replace(await window.with_earlier_blocks(self.created_at), may_stop=True)
@@ -366,6 +371,7 @@ class _Survey:
             self.facts = replace(self.facts, funds=tuple(funds), searched_since=since)
 
     async def _list_destinations(self, window: Window, latest: RegisteredWorkflow) -> list[ChainId]:
+        """Return the other chains on which the latest version has a consumer, or the project has a contract."""
         if (reports := self.sources.reports) is None:
             return []
         logs = await window.logs("Reports", reports.address, "RemoteConsumerSet", latest.workflow_id)

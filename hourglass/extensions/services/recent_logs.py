@@ -19,6 +19,7 @@ MAX_QUERIES = 256
 MAX_LOGS = 10_000
 """The most logs of one query that are read and kept. The latest ones are kept."""
 MAX_KEPT_LOGS = 50_000
+"""The most logs of all queries together."""
 MAX_TIMES = 4_096
 
 Query = tuple[Address, tuple[bytes | None, ...]]

@@ -36,6 +36,7 @@ from hourglass.workflow.starting_event import decode_event_payload
 
 MACHINE = "WorkflowStateMachine"
 MAX_VERSIONS = 4
+"""The most versions whose executions are searched."""
 MAX_EXECUTION_DAYS = 31
 MAX_RUNS = 12
 """The most executions whose phases are read."""
@@ -189,7 +190,8 @@ class RunReader:
             for logged in events:
                 assert not isinstance(logged.event, WorkflowRegistered)
                 try:
-                    state, last = apply_event(state, logged.event), logged.block
+                    state = apply_event(state, logged.event)
+                    last = logged.block
                 except IllegalTransitionError as error:
                     raise ChainError(
                         Reason.ENDPOINT_REFUSED, f"The endpoint's events are inconsistent: {error}."

@@ -43,7 +43,9 @@ class ServiceSources:
 
     chain: Chain
     list_schedules: Callable[[], Awaitable[Sequence[ScheduleOverview]]]
+    """Returns the current overviews of at least the service's creator's schedules."""
     read_progress: Callable[[Sequence[ExecutionId]], Awaitable[Sequence[Progress]]]
+    """Returns the report of each aggregator that responds."""
     tables: Mapping[ChainId, TableCheck]
     refresh_schedule: Callable[[ScheduleOverview], Awaitable[ScheduleOverview]] | None = None
     """Brings an entry of `list_schedules` up to date, if that list can be old."""

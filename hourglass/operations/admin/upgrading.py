@@ -18,6 +18,7 @@ class Upgrade:
     """An upgrade whose implementation is deployed."""
 
     upgrader: Address
+    """The account that makes the call."""
     call: CallContract
     step: OwnerStep | None
     """The step that the payer took, or None if it cannot act as the upgrader, which must then send the call."""

@@ -78,6 +78,7 @@ class DeployedPricer:
     address: Address
     vault: Address
     phase_price: str
+    """The current price of a phase, with its currency."""
     gas_used: int
 
 

@@ -125,7 +125,8 @@ class FeedUpdater:
         new = prices_in(proof)
         sent = list[StreamProof]()
         if proof.signed.time >= self._stored_until:
-            self._stored, self._stored_until = {}, proof.signed.time + REREAD_INTERVAL_S
+            self._stored = {}
+            self._stored_until = proof.signed.time + REREAD_INTERVAL_S
         if not self.rule.due_keys(new, self._stored):
             return None
         try:

@@ -111,7 +111,8 @@ class PolicyProposal:
         else:
             left_s = state.admitted_at - (await policy.chain.head()).timestamp
             earlier = self.ready_at if self.admitted_at == state.admitted_at else inf
-            self.admitted_at, self.ready_at = state.admitted_at, min(earlier, loop_time() + left_s)
+            self.admitted_at = state.admitted_at
+            self.ready_at = min(earlier, loop_time() + left_s)
         return state
 
     def _refusal(self, cause: str) -> ConfigError:

@@ -69,7 +69,8 @@ def convert_integer(struct: str, name: str, text: str, path: str) -> int | str:
             is_strict = True
     written = _written_unit(text)
     if unit is None and written in (Unit.BASIS_POINTS, Unit.SECONDS):
-        form, counted = ("seconds", "seconds") if written is Unit.SECONDS else ("bps", "basis points")
+        form = "seconds" if written is Unit.SECONDS else "bps"
+        counted = "seconds" if written is Unit.SECONDS else "basis points"
         raise ValueError(
             f"{stated}, but its name does not say that it counts {counted}: write the plain number, or "
             f"{form}({text}) if it does"

@@ -33,6 +33,7 @@ class CompiledContract:
     libraries: tuple[bytes, ...] = ()
     """The creation code of each linked library, in deployment order."""
     is_bundled: bool = False
+    """True if the contract comes with this package."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,7 +69,8 @@ def changed_contracts(
             continue
         with suppress(ConfigError):
             if name in project.policies:
-                contract, code = "TrustPolicy", policy_code(resolved.policy(name), references)
+                contract = "TrustPolicy"
+                code = policy_code(resolved.policy(name), references)
             else:
                 contract, arguments = resolved.contract(name, contracts[name])
                 code = creation_code(folder, contract, arguments, {**references, **deployed})

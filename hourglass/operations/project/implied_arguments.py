@@ -22,8 +22,10 @@ from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.decimals import decimals_of
 from hourglass.workflow.streams.series import decode_continuous_metadata, is_price_stream, keyed_plan_of
 
-CALL_MAX_AGE_S, SLOW_CALL_MAX_AGE_S = 120, 600
-"""The bounds on the life of a tick's calls, which otherwise last until the next tick."""
+CALL_MAX_AGE_S = 120
+"""The lower bound on the life of a tick's calls, which otherwise last until the next tick."""
+SLOW_CALL_MAX_AGE_S = 600
+"""The upper bound on that life."""
 SetKey = tuple[Address | None, int]
 """An operator set's AVS, or None for the state machine's, and its number."""
 

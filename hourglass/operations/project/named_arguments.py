@@ -9,6 +9,7 @@ from hourglass.operations.project.allowed_calls import ALLOWED_CALL, parse_allow
 from hourglass.operations.project.argument_units import SOURCE, SUBSCRIPTION, convert_integer
 
 Parameter = Mapping[str, Any]
+"""An entry of an ABI's `inputs` or `components`."""
 Defaults = Callable[[str, str, str], object]
 """Returns the value of an omitted parameter, or None. It takes the struct ("" for the constructor), name and type."""
 

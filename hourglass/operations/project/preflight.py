@@ -23,7 +23,8 @@ def check_project(
     attempt: Callable[[], AbstractContextManager[None]] = nullcontext,
 ) -> None:
     """Warn about doubtful terms, and build these entries of a section, each inside `attempt`. Raises ConfigError."""
-    project, config = replace(project, is_preview=True), project.config
+    config = project.config
+    project = replace(project, is_preview=True)
     known = {*NETWORK_CONTRACTS, *config.policies}
     with suppress(HourglassError):  # only an entry that needs a workflow fails with it
         specs = *config.contracts.values(), *config.destination_contracts.values()

@@ -249,6 +249,7 @@ class ResolvedProject:
 
 
 def _with_phase_number(implied: ImpliedArguments) -> dict[str, Any]:
+    """Return the stated arguments, with a phase's name replaced by its number."""
     given = dict(implied.given)
     for key, members in given.items():
         for member in {"phase_index", "phaseIndex"}.intersection(

@@ -21,6 +21,7 @@ README = "README.md"
 templates.
 """
 NAME_PLACEHOLDER = "service-name"
+"""The placeholder for the workflow name in template files."""
 ARTIFACT_FOLDER = "out"
 """Foundry's output folder in the templates."""
 VALID_NAME = re.compile(r"[A-Za-z0-9][\w-]{0,63}", re.ASCII)

@@ -190,7 +190,8 @@ async def events_since(
         query = {"address": str(chain.state_machine), "fromBlock": hex(first), "toBlock": hex(last)}
         return await chain.logs(query | {"topics": topics}, partial(decoding.decode_events, chain.machine))
 
-    first, last = await find_block_at_time(chain, since), (await chain.head()).number
+    first = await find_block_at_time(chain, since)
+    last = (await chain.head()).number
     async for start, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
         progress.advance(start - first, last + 1 - first)
         for logged in events:

@@ -85,7 +85,8 @@ async def load_bundle(bundle: Bundle, packages: Path | None, chain_id: int | Non
             failure = await _load_confined(bundle, code, packages, environment)
             warning = None
         except _LoaderError as error:
-            failure, warning = None, f"The release was not test-loaded in the sandbox: {error}"
+            failure = None
+            warning = f"The release was not test-loaded in the sandbox: {error}"
         if failure is None:
             failure = await _load_unconfined(bundle, code, packages, environment)
         failure = failure.removeprefix(f"{', '.join(bundle.manifest.specs(code))}: ")

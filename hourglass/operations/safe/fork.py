@@ -30,6 +30,7 @@ class MinedCall:
     """A call that the fork has executed."""
 
     receipt: dict[str, Any]
+    """The JSON-RPC receipt."""
     gas: int
     """The gas used, at the real chain's prices."""
     storage_gas: int = 0
@@ -41,7 +42,9 @@ class Fork:
     """A running fork."""
 
     rpc: RpcConnection
+    """The connection to anvil."""
     block: int
+    """The number of the real block that the fork continues."""
     prices: StoragePrices | None
     """The real chain's prices for storage, or None if its endpoint cannot measure them."""
     gas_cap: int

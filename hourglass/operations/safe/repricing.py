@@ -6,14 +6,18 @@ from typing import Any
 
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
 
-SLOT_BYTES, ACCOUNT_BYTES = 64, 120
-"""The sizes by which EIP-8037 prices a new slot and a new account. Each byte costs as much as a byte of code."""
+SLOT_BYTES = 64
+"""The size by which EIP-8037 prices a new slot. Each byte costs as much as a byte of code."""
+ACCOUNT_BYTES = 120
+"""The size by which EIP-8037 prices a new account."""
 REWRITE_SURCHARGE = 7_100
 """The rise in the gas for changing a slot that is in use, from 5,000 to 12,100 (EIP-8038)."""
 CREATION_DISCOUNT = 20_000
 """The fall in the execution gas for creating a contract, from 32,000 to 12,000 (EIP-8038)."""
-BASE_GAS, FLOOR_GAS_PER_BYTE = 12_000, 64
-"""A transaction costs at least its base (EIP-2780) plus this much for each byte of calldata (EIP-7976)."""
+BASE_GAS = 12_000
+"""The base cost of a transaction (EIP-2780)."""
+FLOOR_GAS_PER_BYTE = 64
+"""A transaction costs at least its base plus this much for each byte of calldata (EIP-7976)."""
 
 
 @dataclass(frozen=True, slots=True)

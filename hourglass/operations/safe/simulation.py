@@ -181,6 +181,7 @@ class SimulatedChain:
 
 
 def _events_of(logs: Sequence[dict[str, Any]], ignored: Sequence[Address]) -> list[tuple[str, ...]]:
+    """Return the emitters and topics of logs, except for the `ignored` emitters."""
     return [(log["address"], *log["topics"]) for log in logs if Address.parse(log["address"]) not in ignored]
 
 

@@ -41,6 +41,7 @@ RULES = {
         ),
     )
 }
+"""The rule for each state that needs attention."""
 
 
 def _gaps_of(health: ServiceHealth) -> tuple[ServiceProblem, ...]:

@@ -40,7 +40,8 @@ class _Generations(Generic[T]):
         return [*self._used.values(), *self._earlier.values()]
 
     def advance(self) -> None:
-        self._used, self._earlier = {}, self._used
+        self._earlier = self._used
+        self._used = {}
 
 
 @dataclass(slots=True)

@@ -134,7 +134,8 @@ def judge_calls(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProb
     backoff_s, actions = max(((each["backoff_s"], each["actions"]) for each in fresh), default=(0, 0))
     if backoff_s or (actions >= ENDLESS_ACTIONS and plan.max_backoff_s > plan.interval_s):
         detail = f"{_name(receiver)} has acted {actions:,} times, but every check still finds a need."
-        detail += f" The same calls are now repeated after {backoff_s:,} s." * bool(backoff_s)
+        if backoff_s:
+            detail += f" The same calls are now repeated after {backoff_s:,} s."
         yield build_problem(UNHEALTHY if backoff_s else AT_RISK, Reason.CALL_INEFFECTIVE, detail, PACE_ADVICE)
     if not backoff_s:
         problems = *_judge_misses(facts, receiver, plan, records), *_judge_due(facts, receiver, plan, own)

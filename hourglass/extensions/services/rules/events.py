@@ -74,7 +74,9 @@ def name_event(event: ServiceEvent) -> str:
 def advise_on_loss(event: ServiceEvent) -> str:
     """Return the commands that end the report of a lost event."""
     if not event.dismiss_command:
-        retry = f"Remove the cause, and retry it with `{event.retry_command}`. " * bool(event.retry_command)
+        retry = (
+            f"Remove the cause, and retry it with `{event.retry_command}`. " if event.retry_command else ""
+        )
         return f"{retry}It can be dismissed only once its certified calls have acted or been dropped."
     if not event.retry_command:
         return (
