@@ -8,7 +8,8 @@ from functools import partial
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.performers.service_outages import OutageWatch
-from agent.reading.chain_reads import CallChains, open_reads
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import open_reads
 from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import ReadPoint
 from agent.releases.port import Releases

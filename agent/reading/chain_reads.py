@@ -2,7 +2,6 @@
 
 Reads are made by block hash, so a reorg cannot mix two forks in one result. If the RPC endpoint does not have the block
 yet, the read waits. If the endpoint has pruned the block's state, the read fails immediately.
-Other chains are read at the blocks that `agent/reading/other_chains.py` chooses.
 """
 
 import asyncio
@@ -12,7 +11,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
-from agent.reading.other_chains import OtherChain, OtherChains
 from agent.reading.read_limits import (
     MAX_BLOCKS,
     MAX_BYTES,
@@ -36,14 +34,13 @@ from hourglass.workflow.handler.block_header import BlockHeader
 from hourglass.workflow.handler.chain_reads import (
     MIN_BATCH_CALLS,
     CallResult,
-    ChainReader,
     ChainReadError,
     ContractError,
     SeenEvent,
     Transaction,
 )
 from hourglass.workflow.handler.simulation import Simulation
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, TxHash
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, TxHash
 
 MAX_CONCURRENT_READS = 8
 """Maximum concurrent reads per handler call. Further reads are queued, because RPC endpoints apply rate limits."""
@@ -385,61 +382,3 @@ def _lag_error(number: BlockNumber) -> ChainError:
 
 def _block_replaced_error(number: BlockNumber) -> ChainReadError:
     return ChainReadError(Reason.BLOCK_REPLACED, f"Block {number} was replaced by a reorg.")
-
-
-@dataclass(slots=True, kw_only=True)
-class _OtherChainReads(ChainReads):
-    """The reads of one handler call on another chain. Of `point.at`, only the time is used."""
-
-    other: OtherChain
-    source: ChainReads
-    _choosing: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Lets one wait poll at a time, because a handler may start thousands."""
-
-    async def open(self) -> ChainReader:
-        """Choose the block, and return its reader. Raises ChainReadError."""
-        async with self._choosing:
-            if self.source.point.confirmations:
-                # A reorg of the source block would change the time that selects this chain's block.
-                await self.source.pinned_block()
-            try:
-                block = await self.pinned_block()
-            except ChainReadError as error:
-                if error.reason is not Reason.WRONG_CHAIN:
-                    raise
-                # An agent never publishes WRONG_CHAIN, so the author would see an operator that does not respond.
-                raise ChainReadError(Reason.ENDPOINT_MISSING, error.detail) from error.__cause__
-        return ChainReader(block.number, block.timestamp, self)
-
-    async def _fetch_pinned_block(self) -> Block:
-        if self._header is None:
-            choose = self.other.recent_head if self.point.is_latest else self.other.block_at
-            return self._pin(await choose(self.point.at.time))
-        return self._header
-
-
-@dataclass(slots=True)
-class CallChains:
-    """The chains of one handler call. They share the call's limits, and each keeps one block."""
-
-    source_id: int
-    source: ChainReads
-    others: OtherChains
-    time: ChainTime
-    """The source block's timestamp, or the time at which a tick without a depth is due if that is later."""
-    _reads: dict[int, _OtherChainReads] = field(default_factory=dict)
-
-    async def open(self, chain_id: int) -> ChainReader:
-        """Return the reader of a chain, which may be the source chain. Raises ChainReadError."""
-        source = self.source
-        if chain_id == self.source_id:
-            return ChainReader(source.point.at.block, source.point.at.time, source)
-        if chain_id not in self._reads:
-            if (other := self.others.get(chain_id)) is None:
-                raise ChainReadError(Reason.ENDPOINT_MISSING)
-            at = replace(source.point.at, time=self.time)
-            point = ReadPoint(other.state, at, is_latest=source.point.is_latest)
-            self._reads[chain_id] = _OtherChainReads(
-                point, source.until, source.budget, other=other, source=source
-            )
-        return await self._reads[chain_id].open()

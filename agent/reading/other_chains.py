@@ -1,6 +1,4 @@
-"""Connects to chains other than the source chain, and chooses the block at which a handler reads one.
-
-Those chains need no contracts of the AVS.
+"""Chooses the block at which a handler reads a chain other than the source chain.
 
 A deterministic handler reads the last block whose timestamp is not later than that of its source block. The choice
 depends only on the two chains. It is certain once a later block exists, so the read waits for that block: an operator
@@ -8,25 +6,16 @@ cannot distinguish a halted chain from a lagging endpoint, and must not guess. A
 the head block, unless its tick has a depth.
 """
 
-from collections.abc import Iterable, Mapping
-from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from collections.abc import Mapping
 from functools import partial
-from typing import Any
 
 from hourglass.chain.block_time import first_block_since, require_block
-from hourglass.chain.client import EvmChain
-from hourglass.chain.config import AgentChainConfig, ConnectionConfig
-from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.opening import open_endpoints
-from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.endpoints.shared_reads import CachedRead, CoalescedReads
 from hourglass.chain.port import Block, ChainState
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.secrets.files import read_headers
 from hourglass.workflow.handler.chain_reads import ChainReadError
-from hourglass.workflow.identifiers import ZERO_ADDRESS, ChainId, ChainTime
+from hourglass.workflow.identifiers import ChainTime
 
 HEAD_CACHE_S = 0.25
 """Seconds for which handlers share a head block. Many may wait for one chain, or observe it in the same tick."""
@@ -78,45 +67,3 @@ class OtherChain:
 
 OtherChains = Mapping[int, OtherChain]
 """The chains for which an operator has endpoints, by chain ID."""
-
-
-def other_chain(config: AgentChainConfig, rpc: RpcConnection) -> OtherChain:
-    """Return the chain behind a connection."""
-    client = EvmChain(rpc, ChainId(config.chain_id), ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
-    return OtherChain(client, config.confirmations)
-
-
-def connect_other_chains(configs: Iterable[AgentChainConfig], stack: AsyncExitStack) -> OtherChains:
-    """Return the chains with connections of this process, each opened on first use.
-
-    Raises ConfigError if an endpoint's headers cannot be read.
-    """
-    chains = {}
-    for config in configs:
-        for endpoint in config.endpoints:
-            if endpoint.headers is not None:
-                # Fail at startup, and register the headers for redaction before a host uses them.
-                read_headers(endpoint.headers.file, endpoint.headers.env)
-        chains[config.chain_id] = other_chain(config, _OnDemandRpc(config, stack))
-    return chains
-
-
-@dataclass(slots=True)
-class _OnDemandRpc:
-    config: ConnectionConfig
-    stack: AsyncExitStack
-    _rpc: RpcConnection | None = None
-
-    @property
-    def url(self) -> str:
-        return self.config.rpc_url
-
-    async def request(self, method: str, *parameters: Any) -> Any:
-        if self._rpc is None:
-            try:
-                self._rpc = await open_endpoints(
-                    self.config, self.stack, lazy=True, votes_on_head=True, always_pooled=True
-                )
-            except ConfigError as error:
-                raise ChainError(Reason.CHAIN_UNREACHABLE, error.detail) from error
-        return await self._rpc.request(method, *parameters)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.host.client import HostedRpc
-from agent.reading.other_chains import other_chain
+from agent.reading.other_endpoints import other_chain
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.decision_log import record_decisions
 from agent.releases.following import AnnouncementFollower

@@ -11,7 +11,8 @@ from agent.signer.port import OperatorSigner
 from agent.signer.queue import SigningQueue
 from agent.signer.unsigned import Deferral, UnsignedAttestation, UnsignedObservation
 from agent.telemetry.metrics import AgentMetrics
-from agent.telemetry.tracing import AgentSpans, timed_step
+from agent.telemetry.timed_steps import timed_step
+from agent.telemetry.tracing import AgentSpans
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache

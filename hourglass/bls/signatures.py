@@ -6,7 +6,6 @@ An aggregate signature needs one pairing check, regardless of the number of sign
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import cache
 from typing import Protocol
 
 from hourglass.bls.curve import (
@@ -18,6 +17,7 @@ from hourglass.bls.curve import (
     G2Point,
     hash_to_g1,
 )
+from hourglass.bls.selection import select_backend
 from hourglass.common.mcl_wasm_package import install_command, search_prefixes
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -26,42 +26,6 @@ ENTROPY_BYTES = 48
 """The number of random bytes from which a key is derived. The 16 bytes beyond the key size make the bias of the modular
 reduction negligible.
 """
-
-
-@dataclass(frozen=True, slots=True)
-class Selection:
-    """The selected backend."""
-
-    backend: Backend
-    failures: str
-    """A sentence for each faster backend, which explains why that backend did not load."""
-
-
-@cache
-def select_backend() -> Selection:
-    """Load the backend, once per process. This never downloads anything."""
-    failures: list[str] = []
-    for package, load in (("mclbn256", _load_native), ("mcl-wasm", load_wasm)):
-        try:
-            return Selection(load(), " ".join(failures))
-        except ImportError as error:
-            failures.append(f"{package} does not load: {error}.")
-    from hourglass.bls.reference import ReferenceBackend
-
-    return Selection(ReferenceBackend(), " ".join(failures))
-
-
-def _load_native() -> Backend:
-    from hourglass.bls.mcl import MclBackend
-
-    return MclBackend()
-
-
-def load_wasm() -> Backend:
-    """Return the WebAssembly backend. Raises ImportError if it does not load."""
-    from hourglass.bls.mcl_wasm import MclWasmBackend
-
-    return MclWasmBackend()
 
 
 @dataclass(frozen=True, slots=True)

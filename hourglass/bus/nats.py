@@ -31,7 +31,6 @@ from hourglass.bus.nats_client import (
     TTL_HEADER,
     Error,
     NatsDelivery,
-    RejectionTracker,
     close_client,
     describe_error,
     has_credentials,
@@ -71,6 +70,7 @@ from hourglass.bus.port import (
     StreamSpec,
     SubjectFilter,
 )
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.bus.stream_repair import run_stream_repair
 from hourglass.errors import BusError
 from hourglass.reasons import Reason

@@ -19,7 +19,6 @@ from hourglass.bus.nats_client import (
     TRANSIENT_REASONS,
     Error,
     NodeClient,
-    RejectionTracker,
     describe_error,
     open_client,
     reason_for_error,
@@ -29,6 +28,7 @@ from hourglass.bus.nats_publishing import Publisher
 from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.permissions import stream_info_subject
 from hourglass.bus.port import StreamSpec
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError, ConfigError
 from hourglass.reasons import Reason

@@ -11,12 +11,8 @@ from dataclasses import dataclass, field
 
 import nats.js.errors
 
-from hourglass.bus.nats_client import (
-    TTL_HEADER,
-    NodeClient,
-    RejectionTracker,
-    parse_status,
-)
+from hourglass.bus.nats_client import TTL_HEADER, NodeClient, parse_status
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 

@@ -14,7 +14,7 @@ import nats.js.errors
 from nats.js import JetStreamContext
 from nats.js.api import DiscardPolicy, RetentionPolicy, StorageType, StreamConfig, StreamInfo
 
-from hourglass.bus.nats_client import NO_PEERS, RejectionTracker, peers_lack_storage
+from hourglass.bus.nats_client import NO_PEERS, peers_lack_storage
 from hourglass.bus.permissions import (
     stream_create_subject,
     stream_delete_subject,
@@ -22,6 +22,7 @@ from hourglass.bus.permissions import (
     stream_update_subject,
 )
 from hourglass.bus.port import StreamSpec, subject_matches_any
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
 from hourglass.reasons import Reason

@@ -8,7 +8,6 @@ from typing import Any
 
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.avs.deployment import MACHINE
-from hourglass.avs.direct.mailbox import MAILBOX, TaskTerms
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.direct import DirectSetup, plan_direct
@@ -379,23 +378,3 @@ class DeploymentScript:
                     await self.chain.request("eth_sendRawTransaction", raw)
                 send_again_at = clock() + RESEND_INTERVAL_S
             await asyncio.sleep(RECEIPT_POLL_S)
-
-
-async def deploy_mailbox(
-    chain: DevelopmentChain, deployment: Deployment, terms: dict[OperatorSetId, TaskTerms]
-) -> Address:
-    """Deploy a TaskMailbox, configure the given operator sets, and return the contract's address.
-
-    Raises ChainError(TRANSACTION_REVERTED), naming the failed step.
-    """
-    script = await DeploymentScript.for_account(chain, deployment.admin)
-    mailbox = script.deploy(MAILBOX, str(deployment.operator_table), str(deployment.ecdsa_table))
-    admin = str(deployment.admin.address)
-    script.call(MAILBOX, mailbox, SETUP_GAS, "initialize", admin, 0, admin)
-    for operator_set, task_terms in terms.items():
-        hook = script.deploy("FlatFeeHook", task_terms.fee)
-        set_struct = (str(operator_set.avs), operator_set.number)
-        config = task_terms.as_tuple(hook)
-        script.call(MAILBOX, mailbox, SETUP_GAS, "setExecutorOperatorSetTaskConfig", set_struct, config)
-    await script.run()
-    return mailbox

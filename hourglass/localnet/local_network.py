@@ -26,14 +26,16 @@ from hourglass.localnet.deployment import (
     DeploymentScript,
     OperatorSetRef,
     deploy_local,
-    deploy_mailbox,
     local_operator_set_id,
 )
 from hourglass.localnet.development_chain import follow_clock, keep_mining
 from hourglass.localnet.forked_chain import Upstream
+from hourglass.localnet.forked_nodes import preload
+from hourglass.localnet.handler_access import HandlerAccess
 from hourglass.localnet.nats_server import CLI_BUS_USER, NatsServer, authorize_nodes, bus_settings, free_port
-from hourglass.localnet.node_files import HandlerAccess, NodeFolder, OperatorSecrets, new_account
-from hourglass.localnet.node_processes import NodeProcess, preload
+from hourglass.localnet.node_files import NodeFolder, OperatorSecrets, new_account
+from hourglass.localnet.node_processes import NodeProcess
+from hourglass.localnet.task_mailbox import deploy_mailbox
 from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.runtime.open_files import raise_open_file_limit
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId

@@ -2,7 +2,7 @@
 
 import secrets
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,6 @@ from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId
 
 LIGHT_SCRYPT_N = 2**4
 """A deliberately low scrypt cost, which makes test keystores fast and insecure."""
-LOOPBACK_HOSTS = ("localhost", "127.0.0.1")
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,27 +131,3 @@ def operator_keys(
 def new_bls_key() -> LocalBlsSigner:
     """Return a signer with a new random BLS key."""
     return LocalBlsSigner(SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES)), default_backend())
-
-
-@dataclass(frozen=True, slots=True)
-class HandlerAccess:
-    """The secrets and mock servers that one operator provides for `ctx.http`. They apply both to local workflow files
-    and to the developer's releases.
-    """
-
-    secrets: Mapping[str, str] = field(default_factory=dict)
-    """The value of each secret, by name."""
-    bindings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """The rules for each secret: which hosts may receive it, and in which part of a request. The format is that of the
-    agent's settings.
-    """
-    mock_hosts: Mapping[str, str] = field(default_factory=dict)
-    """The URLs of mock servers, by the host that they replace."""
-
-    def write(self, folder: NodeFolder) -> dict[str, Any]:
-        """Write the secrets to files, and return the agent's `egress` settings."""
-        secrets = {
-            name: {**self.bindings[name], "file": folder.write_secret(f"secret-{name}", value)}
-            for name, value in self.secrets.items()
-        }
-        return {"secrets": secrets, "private_hosts": [*LOOPBACK_HOSTS], "mock_hosts": {**self.mock_hosts}}

@@ -7,8 +7,6 @@ handler process, where the project's modules take precedence. Both execute each 
 import ast
 import importlib
 import importlib.util
-import linecache
-import os
 import shlex
 import sys
 import traceback
@@ -20,7 +18,6 @@ from types import ModuleType
 
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.project.contract_addresses import (
-    CHAIN,
     PROJECT,
     project_folder,
     requested_contracts,
@@ -37,7 +34,6 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.streams.feed_updates import accepts_key_mappings
 
 SOURCE_FOLDER = "src"
-KEPT_MODULES = frozenset({"__main__", "hourglass", *INTERNAL_PACKAGES, *sys.stdlib_module_names})
 
 
 def load_workflow(spec: str) -> Workflow:
@@ -256,13 +252,13 @@ def _prefer_project_modules(folders: list[str], package: str) -> Iterator[None]:
                 return None
             return executed_files.from_source(PathFinder.find_spec(name, folders))
 
-    original_modules = _pop_modules(shadowing_names)
+    original_modules = pop_modules(shadowing_names)
     sys.meta_path.insert(0, Finder)
     try:
         yield
     finally:
         sys.meta_path.remove(Finder)
-        _pop_modules(shadowing_names)
+        pop_modules(shadowing_names)
         sys.modules.update(original_modules)
 
 
@@ -289,51 +285,6 @@ def missing_module_advice(error: BaseException, folder: Path) -> str:
     )
 
 
-@contextmanager
-def fresh_imports(folder: Path, chain_id: int) -> Iterator[None]:
-    """Execute the project's files again when the block imports them, and look up contracts on this chain.
-
-    A program may have imported a file before it was edited, or another project's file of the same name. A definition
-    from such a module would not match the bundle. The program's own modules are restored afterwards, so the block must
-    not await.
-    """
-    root = folder.resolve()
-    path = sys.path.copy()
-    chain = os.environ.get(CHAIN)
-    importlib.invalidate_caches()
-    linecache.checkcache()
-    hidden = _pop_project_modules(root)
-    sys.path.insert(0, str(root))
-    os.environ[CHAIN] = str(chain_id)
-    try:
-        with executed_files.emptied():
-            yield
-    finally:
-        _pop_project_modules(root)
-        sys.modules.update(hidden)
-        sys.path[:] = path
-        if chain is None:
-            del os.environ[CHAIN]
-        else:
-            os.environ[CHAIN] = chain
-
-
-def _pop_project_modules(root: Path) -> dict[str, ModuleType]:
-    """Remove the modules that come from the project, or that have the name of one of its top-level modules."""
-    packages = {name.partition(".")[0] for name in sys.modules} - KEPT_MODULES
-    return _pop_modules({package for package in packages if _belongs_to_project(package, root)})
-
-
-def _pop_modules(packages: set[str]) -> dict[str, ModuleType]:
+def pop_modules(packages: set[str]) -> dict[str, ModuleType]:
+    """Remove these top-level packages and their submodules from `sys.modules`, and return the removed modules."""
     return {name: sys.modules.pop(name) for name in [*sys.modules] if name.partition(".")[0] in packages}
-
-
-def _belongs_to_project(package: str, root: Path) -> bool:
-    members = getattr(sys.modules.get(package), "__dict__", {})
-    location = members.get("__file__") or next(iter(members.get("__path__") or ()), None)
-    if not isinstance(location, str) or {"site-packages", "dist-packages"} & {*Path(location).parts}:
-        return False
-    return (
-        Path(location).resolve().is_relative_to(root)
-        or PathFinder.find_spec(package, [str(root)]) is not None
-    )

@@ -17,6 +17,7 @@ from hourglass.project.workflow_files import (
     resolve_module_name,
 )
 from hourglass.reasons import Reason
+from hourglass.releases.build_rules import CURRENT_RULES, BuildRules
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.manifest import (
@@ -26,7 +27,7 @@ from hourglass.releases.manifest import (
     Manifest,
     WorkflowEntry,
 )
-from hourglass.releases.selection import CURRENT_RULES, BuildRules, read_lock, read_project
+from hourglass.releases.selection import read_lock, read_project
 from hourglass.releases.source_checks import Use, find_uses
 from hourglass.releases.text import escaped, quoted
 from hourglass.workflow.authoring.workflow import Workflow

@@ -8,7 +8,6 @@ import io
 import os
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 
@@ -18,11 +17,11 @@ from hourglass.project.contract_objects import ABI_FILE_SUFFIXES
 from hourglass.reasons import Reason
 from hourglass.releases.abi_files import bundle_path, find_abi_uses
 from hourglass.releases.archive import entry_size
+from hourglass.releases.build_rules import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.key_detection import KEY_FILES, key_in
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES, MAX_PATH_DEPTH
-from hourglass.releases.lock_files import LOCK_FILES, REQUIREMENTS, Lock, parse_lock
-from hourglass.releases.manifest import FIRST_FORMAT, THIRD_FORMAT
+from hourglass.releases.lock_files import LOCK_FILES, Lock, parse_lock
 from hourglass.releases.paths import check_path
 from hourglass.releases.patterns import Patterns
 from hourglass.releases.text import quoted
@@ -72,39 +71,6 @@ NORMALIZED_SUFFIXES = (".py", ".pyi", ".json", ".yaml", ".yml", ".toml")
 """The suffixes of files whose line endings are converted from CRLF to LF. Git may check out either form, and the bundle
 must be the same on every machine.
 """
-
-
-@dataclass(frozen=True, slots=True)
-class BuildRules:
-    """The parts of a build that differ between versions.
-
-    A published digest must stay verifiable. A change that gives unchanged source another digest therefore needs a new
-    entry here. The manifest's `format` does not identify the rules: it only says which agents can run the bundle.
-    """
-
-    version: str
-    """The first version of Hourglass that built by these rules."""
-    lock_files: tuple[str, ...]
-    """The files from which dependencies are read. The first that exists is used."""
-    max_format: int
-    omitted_files: tuple[str, ...] = ()
-    """Patterns of the files that are omitted by default, besides those that every version omits."""
-    omitted_sections: tuple[bytes, ...] = ()
-    """The sections of `hourglass.yaml` that a bundle omits."""
-
-
-CURRENT_RULES = BuildRules(
-    "0.7.0",
-    LOCK_FILES,
-    THIRD_FORMAT,
-    # An index's URL can contain a password.
-    omitted_files=("/pylock.toml", "uv.toml", "pip.conf"),
-    # No operator reads these sections, and a changed limit or a new feed must not need the operators' review and the
-    # policies' delay.
-    omitted_sections=(b"feeds:", b"funding:"),
-)
-ALL_RULES = (CURRENT_RULES, BuildRules("0.6.0", (REQUIREMENTS,), FIRST_FORMAT))
-"""The rules of all versions, latest first. Versions before 0.6.0 had no bundles."""
 
 _ALWAYS_OMITTED = Patterns(ALWAYS_OMITTED)
 _OMITTED_BY_DEFAULT = {rules: Patterns((*OMITTED_BY_DEFAULT, *rules.omitted_files)) for rules in ALL_RULES}

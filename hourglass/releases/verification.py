@@ -9,6 +9,7 @@ from hourglass.errors import ConfigError, DefinitionError, ReleaseError
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.project.executed_files import executed_files
 from hourglass.releases.build import load_declarations, read_followed_rules, read_source
+from hourglass.releases.build_rules import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.lock_files import LOCK_FILES
@@ -16,7 +17,6 @@ from hourglass.releases.manifest import (
     Dependency,
     Manifest,
 )
-from hourglass.releases.selection import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.workflow.rules import Rules, pin_rules
 
 

@@ -26,7 +26,8 @@ from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.localnet.nats_server import free_port
 from hourglass.operations.project.templates import write_project
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
 PACKAGES = Path(__file__).parents[2] / "clients" / "typescript" / "node_modules"

@@ -18,8 +18,8 @@ from support.nodes.local_network_driver import (
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.deployment import OperatorSetRef
+from hourglass.localnet.handler_access import HandlerAccess
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.localnet.node_files import HandlerAccess
 from hourglass.testing.price_feed import PRICE_HOSTS
 
 

@@ -42,7 +42,7 @@ FORK_SERVER = "hourglass.localnet.fork_server"
 
 def preload(folder: Path) -> None:
     import_module(FORK_SERVER).preload_libraries()
-    import_module("hourglass.localnet.node_processes").FORK_SERVER_COMMAND = (str(folder / "fork-server"),)
+    import_module("hourglass.localnet.forked_nodes").FORK_SERVER_COMMAND = (str(folder / "fork-server"),)
     import_module("hourglass.runtime.cli_command").CLI_COMMAND = (str(folder / "hourglass"),)
     import_module("hourglass.operations.releases.rehearsal").CONFINED_LOAD_COMMAND = (
         str(folder / "trial-load"),

@@ -30,7 +30,7 @@ from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.errors import ChainError
-from hourglass.testing.fakes.chain.chain import raw_event
+from hourglass.testing.fakes.chain.logs import raw_event
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import (
     PhaseCompleted,

@@ -23,7 +23,8 @@ from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.progress import Progress
 from hourglass.operations.project import contracts
 from hourglass.project.contract_addresses import read_addresses
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
 
 __all__ = ["service"]

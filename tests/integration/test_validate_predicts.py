@@ -36,7 +36,7 @@ from hourglass.project.contract_addresses import (
     unrecorded_lookups,
     write_addresses,
 )
-from hourglass.project.workflow_files import fresh_imports
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.usefixtures("cached_reads")

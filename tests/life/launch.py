@@ -21,7 +21,8 @@ from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, placeholder_address
-from hourglass.project.workflow_files import fresh_imports, load_file
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_file
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.durations import whole_seconds

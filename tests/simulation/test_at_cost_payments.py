@@ -45,7 +45,7 @@ def play(
     """Run paid streams one after another, with all operators down for `outage_s`. Restart the aggregators later."""
     patch.setattr(Script, "draw", lambda _: script)
     patch.setattr("hourglass.devtools.simulator.simulate.RESTART_PROBABILITY", 1)
-    patch.setattr("hourglass.devtools.simulator.adversary.aggregator.FEE_ATTACK_PROBABILITY", 1)
+    patch.setattr("hourglass.devtools.simulator.adversary.fees.FEE_ATTACK_PROBABILITY", 1)
     patch.setattr(simulation, "REFUND_TIMEOUT_S", 150.0)
 
     async def scenario(world: SimulatedNetwork) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from agent.reading.stream_snapshots import REFRESH_S
 from hourglass.chain.calls import CancelExecution
-from hourglass.devtools.bench import distant_network as steps
+from hourglass.devtools.bench import stream_distance as steps
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
 from hourglass.errors import BusError
 from hourglass.reasons import Reason

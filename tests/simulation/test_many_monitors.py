@@ -14,7 +14,7 @@ from aggregator.extensions.delivery.jobs.disarmed_streams import CHECK_INTERVAL_
 from aggregator.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.encoding.view_batches import MAX_VIEWS
-from hourglass.devtools.bench import rpc
+from hourglass.devtools.bench import monitor_requests
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.listing import PAGE_SIZE
@@ -129,7 +129,7 @@ def test_a_view_that_fails_in_a_batch_is_read_alone(view: dict[str, Any]) -> Non
 @pytest.mark.processes
 @pytest.mark.timeout(1_800)
 async def test_500_monitors_on_the_contracts_would_take_at_most_300_requests_a_day_each() -> None:
-    few, many = await rpc.measure_monitors([1, 21], hours=1)
+    few, many = await monitor_requests.measure_monitors([1, 21], hours=1)
     assert (many["running"], many["transactions"]) == (21, 0), "a stream's result settles its ticks"
     added = (many["requests_a_day"] - few["requests_a_day"]) / 20
     # Both runs fit into one page of schedules, which takes four requests, and into one batch of views.

@@ -10,7 +10,8 @@ import pytest
 
 from hourglass.bls.signatures import default_backend
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.devtools.bench.memory import EXCLUDED_TYPES, Nodes, measure, measure_stream
+from hourglass.devtools.bench.memory import EXCLUDED_TYPES, Nodes, measure
+from hourglass.devtools.bench.stream_memory import measure_stream
 
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 TICKS_TO_FILL_CACHES = 4_200

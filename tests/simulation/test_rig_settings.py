@@ -18,7 +18,7 @@ from support.rig_settings import ROOT, differences, joined_nodes, listed, read_n
 
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
-from hourglass.devtools.bench import distant_network, long_chain, memory, rpc
+from hourglass.devtools.bench import distant_network, long_chain, memory, monitor_requests
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.devtools.simulator.node_settings import VARIED_VALUES, choose_settings, has_own_settings
@@ -93,7 +93,7 @@ RIGS = {
 """For each module that builds settings: how to run it, and its own name in the manual's table if it has one."""
 RIGS_ON_ANVIL = {
     "hourglass/testing/life/machines.py",
-    "hourglass/devtools/bench/rpc.py",
+    "hourglass/devtools/bench/monitor_requests.py",
     "tests/support/chain/handover_chains.py",
     "tests/support/providers/template_runs.py",
 }
@@ -110,10 +110,10 @@ def test_a_rig_in_memory_differs_only_as_listed(module):
 
 @pytest.mark.processes
 async def test_the_rigs_on_real_contracts_differ_only_as_listed(tmp_path, monkeypatch):
-    monkeypatch.setattr(rpc, "HOUR_S", 1)
-    monkeypatch.setattr(rpc, "KEEPER_WARM_UP_S", 0)
+    monkeypatch.setattr(monitor_requests, "HOUR_S", 1)
+    monkeypatch.setattr(monitor_requests, "KEEPER_WARM_UP_S", 0)
     with record_nodes() as configs:
-        await rpc.measure_keeper(hours=1)
+        await monitor_requests.measure_keeper(hours=1)
         await run_template(tmp_path / "service", "keeper", Provider(INFURA_FREE), needs=0)
     assert differences(configs) == listed(IN_MEMORY)
 

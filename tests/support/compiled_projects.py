@@ -8,7 +8,8 @@ from typing import Any
 
 from hourglass.operations.review.offline import offline_findings
 from hourglass.project.contract_addresses import LOCAL_CHAIN
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_json import read_declarations
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from hourglass.localnet import node_processes
+from hourglass.localnet import forked_nodes
 
 ALLOWED_BY = {
     "processes": {"processes", "network", "containers", "soak"},
@@ -57,14 +57,14 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
 
 def pytest_configure() -> None:
     sys.addaudithook(_audit)
-    fork = node_processes.ForkServerClient.fork
+    fork = forked_nodes.ForkServerClient.fork
 
     # A running fork server starts a node without an audit event in this process.
     def checked_fork(server, launch, descriptors):
         GUARD.check(("hourglass", *launch.arguments))
         return fork(server, launch, descriptors)
 
-    node_processes.ForkServerClient.fork = checked_fork
+    forked_nodes.ForkServerClient.fork = checked_fork
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -26,8 +26,9 @@ from hourglass.errors import RevertedError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import Deployment, deploy_local
 from hourglass.testing.chain_under_test import THIRD_PARTY
-from hourglass.testing.fakes.chain.chain import MemoryChain, raw_log
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
+from hourglass.testing.fakes.chain.logs import raw_log
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.execution.events import WorkflowEvent
 from hourglass.workflow.identifiers import (

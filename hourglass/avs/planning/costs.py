@@ -10,7 +10,8 @@ from hourglass.chain.contracts.upgrades import GAS_OF_BYTE, GAS_OF_CREATION
 from hourglass.chain.encoding.catalogue import decode_bundled_error
 from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
-from hourglass.chain.reverts.other_errors import decode_external_error, find_notice
+from hourglass.chain.reverts.error_notices import find_notice
+from hourglass.chain.reverts.other_errors import decode_external_error
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.errors import ChainError, ConfigError
 from hourglass.settings.usage_errors import invalid_config_error

@@ -22,7 +22,8 @@ from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.port import Block
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
-from hourglass.chain.reverts.other_errors import decode_external_error, with_notice
+from hourglass.chain.reverts.error_notices import with_notice
+from hourglass.chain.reverts.other_errors import decode_external_error
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding import abi

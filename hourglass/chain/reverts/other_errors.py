@@ -1,21 +1,15 @@
-"""Explains errors: by the notices in their NatSpec, and for contracts whose ABI is not bundled.
-
-`make docs` copies the notices to `error_notices.json`. EigenLayer's contracts and those of the user's project have no
-bundled ABI.
-"""
+"""Decodes the errors of contracts whose ABI is not bundled: EigenLayer's, and those of the user's project."""
 
 import json
 from functools import cache
-from importlib import resources
 from pathlib import Path
 from typing import Any
 
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, Contract
-from hourglass.chain.reverts.eigenlayer_errors import ADVICE, SIGNATURES
+from hourglass.chain.reverts.eigenlayer_errors import SIGNATURES
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError, RevertedError
+from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
-from hourglass.reasons import Reason
 
 
 def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
@@ -59,24 +53,3 @@ def _project_contracts(here: Path) -> tuple[Contract, ...]:
     except (ConfigError, OSError, ValueError, LookupError, TypeError):
         pass  # The caller then shows the raw revert data.
     return tuple(contracts)
-
-
-def with_notice(error: RevertedError, data: bytes) -> RevertedError:
-    """Make the notice of the error in `data` the advice, unless the error has a reason code of its own."""
-    if error.reason is Reason.CALL_REFUSED:
-        error.advice = find_notice(data) or error.advice
-    return error
-
-
-def find_notice(data: bytes) -> str | None:
-    """Return the advice for revert data from a bundled contract or from EigenLayer, or None."""
-    return _notices().get("0x" + data[:SELECTOR_BYTES].hex())
-
-
-@cache
-def _notices() -> dict[str, str]:
-    bundled = dict(json.loads(resources.files("hourglass.chain").joinpath("error_notices.json").read_bytes()))
-    return bundled | {
-        "0x" + keccak(signature.encode())[:SELECTOR_BYTES].hex(): advice
-        for signature, advice in ADVICE.items()
-    }

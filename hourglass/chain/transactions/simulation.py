@@ -11,7 +11,7 @@ from hourglass.chain.encoding.decoding import DECODING_ERRORS, format_contract_e
 from hourglass.chain.gas_limits import ran_out_of_gas
 from hourglass.chain.reading.view_calls import simulate_block
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
-from hourglass.chain.reverts.other_errors import with_notice
+from hourglass.chain.reverts.error_notices import with_notice
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

@@ -10,7 +10,8 @@ from cryptography import x509
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
-from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, select_backend, slow_backend_warning
+from hourglass.bls.selection import select_backend
+from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.checks.node.resources import NetworkNodeConfig, NodeResources
 from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.errors import ConfigError

@@ -13,7 +13,7 @@ import typer
 from rich.text import Text
 
 from agent.handlers import Handlers
-from agent.reading.other_chains import connect_other_chains
+from agent.reading.other_endpoints import connect_other_chains
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import AgentChainConfig, ConnectionConfig

@@ -26,7 +26,7 @@ from hourglass.cli.local.plan import (
     serve_example_prices,
 )
 from hourglass.cli.local.project import LocalProject
-from hourglass.localnet.node_processes import preload
+from hourglass.localnet.forked_nodes import preload
 from hourglass.operations.project.templates import complete_template_name, templates, write_project
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.event_log import EventLog

@@ -27,7 +27,7 @@ from hourglass.cli.local.plan import (
 )
 from hourglass.cli.local.project import LocalProject
 from hourglass.localnet.conventions import MAX_OPERATORS
-from hourglass.localnet.node_processes import preload
+from hourglass.localnet.forked_nodes import preload
 from hourglass.runtime.library_imports import import_aiohttp
 from hourglass.settings.urls import INDEX_URL
 from hourglass.settings.usage_errors import invalid_config_error

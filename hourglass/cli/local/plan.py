@@ -43,8 +43,8 @@ def network_plan(
     default stakes are scaled up to meet `required_stake`.
     """
     from hourglass.localnet.default_stakes import scale_stakes
+    from hourglass.localnet.handler_access import HandlerAccess
     from hourglass.localnet.local_network import NetworkPlan, OperatorPlan
-    from hourglass.localnet.node_files import HandlerAccess
     from hourglass.testing.price_feed import PRICE_HOSTS
 
     sets = operator_sets_of(workflows) if sets is None else sets

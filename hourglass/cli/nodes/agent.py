@@ -15,7 +15,7 @@ from agent.node import run as run_agent
 from agent.node_io import Connections
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
-from agent.reading.other_chains import connect_other_chains
+from agent.reading.other_endpoints import connect_other_chains
 from agent.releases.config import ReleasesConfig
 from agent.releases.local_waiver import find_local_waiver
 from agent.releases.opening import follow_releases

@@ -10,10 +10,11 @@ import typer
 
 from hourglass.cli.common.output import Format, print_error, print_rows, print_wrapped, show_record
 from hourglass.operations.project.settings import load_project, require_project
+from hourglass.releases.build_rules import CURRENT_RULES
 from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
-from hourglass.releases.selection import CURRENT_RULES, would_select
+from hourglass.releases.selection import would_select
 from hourglass.releases.verification import verify_source
 from hourglass.settings.usage_errors import file_errors, invalid_config_error
 

@@ -300,7 +300,7 @@ def stream(
             )
         agents_s = trips_ms[0] / 1_000, trips_ms[-1] / 1_000
         _show(
-            output, "Streams", virtual, "distant_network.measure_stream", agents_s, operators, absent, seconds
+            output, "Streams", virtual, "stream_distance.measure_stream", agents_s, operators, absent, seconds
         )
     elif keys is not None:
         sizes = _parse_int_list(keys, "--keys")
@@ -479,14 +479,25 @@ def rpc(
     """
     if keeper:
         _show(
-            output, "A keeper's RPC requests", "Running a keeper on virtual time", "rpc.measure_keeper", hours
+            output,
+            "A keeper's RPC requests",
+            "Running a keeper on virtual time",
+            "monitor_requests.measure_keeper",
+            hours,
         )
     elif monitors is None:
         _show(output, "RPC requests", "Running idle nodes on virtual time", "rpc", hours)
     else:
         counts = _parse_int_list(monitors, "--monitors")
         title = "An aggregator's RPC requests"
-        _show(output, title, "Running monitors on virtual time", "rpc.measure_monitors", counts, hours)
+        _show(
+            output,
+            title,
+            "Running monitors on virtual time",
+            "monitor_requests.measure_monitors",
+            counts,
+            hours,
+        )
 
 
 @app.command()

@@ -14,13 +14,13 @@ from typing import Any, TypeVar
 
 from hourglass.bls.curve import G1_GENERATOR, Backend, G1Point, hash_to_g1
 from hourglass.bls.reference import ReferenceBackend
+from hourglass.bls.selection import load_wasm
 from hourglass.bls.signatures import (
     ENTROPY_BYTES,
     Entry,
     SecretKey,
     default_backend,
     find_invalid,
-    load_wasm,
     sign,
     verify,
 )

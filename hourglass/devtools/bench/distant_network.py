@@ -4,10 +4,9 @@ Computing takes no virtual time, so the results show only the protocol's round t
 """
 
 import asyncio
-import statistics
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -16,7 +15,6 @@ from aggregator import node as aggregator_node
 from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams
 from hourglass.avs.membership.joined_settings import RECOMMENDED_CONFIRMATIONS
 from hourglass.chain.calls import ExecuteWorkflow
-from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.chain.transactions.account import Account
 from hourglass.devtools.bench.long_chain import DistantChain, LongLedger
@@ -26,7 +24,6 @@ from hourglass.testing.fakes.bus import Link, MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import aggregator_settings, memory_chain_settings
-from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import ChainId
 
@@ -194,103 +191,3 @@ async def run_distant_network(*args: Any, **options: Any) -> AsyncIterator[Dista
         await asyncio.gather(
             mining, *(node.stop() for node in (*network.agents, network.aggregator)), return_exceptions=True
         )
-
-
-SETTLE_S = 3
-"""Time for the aggregator to notice that an operator is absent."""
-COUNTING_S = 240
-"""Time over which requests are counted. It spans many refreshes of the stream's state."""
-OUTAGE_S = 70
-AGE_DAYS = 6
-LOG_RANGE = 10
-DOWN_S = 5
-RESTART_TIMEOUT_S = 600
-SLOW_SOURCE_S = 0.9
-
-
-def measure_stream(
-    agents_s: tuple[float, float], operators: int, absent: int, seconds: int
-) -> list[dict[str, Any]]:
-    """Return rows for latency, without and with `absent` stopped agents, and for RPC requests, outages and restarts."""
-    rows = run_simulated(lambda: _measure(Distances(agents_s), operators, absent, seconds), 0)
-    return [{"": label, "result": result} for label, result in rows]
-
-
-async def _measure(distances: Distances, operators: int, absent: int, seconds: int) -> list[tuple[str, str]]:
-    async with run_distant_network(distances, operators) as network:
-        rows = [("due time to proof", _describe(await network.measure(seconds), seconds))]
-        if absent:
-            await stop_nearest_agents(network, absent)
-            rows.append((f"the same, {absent} absent", _describe(await network.measure(seconds), seconds)))
-        requests = await count_daily_requests(network, COUNTING_S)
-        rows.append(("RPC requests that the stream adds to an agent", f"{requests:,} a day"))
-        rows.append(("values continue with every endpoint down", f"{await survive_outage(network)} s"))
-    async with run_distant_network(replace(distances, source_s=SLOW_SOURCE_S), operators) as network:
-        await network.measure(seconds)
-        counted = f"{network.count} of {len(network.latencies_ms)} values"
-        rows.append((f"signed count, with a handler that takes {SLOW_SOURCE_S} s", counted))
-    async with run_distant_network(distances, operators, AGE_DAYS * DAY_S) as network:
-        label = f"first value after a restart, at {AGE_DAYS} days with {LOG_RANGE}-block log ranges"
-        rows.append((label, f"{await restart_aggregator(network):.1f} s"))
-        rows.append(("the same, if all nodes restart", f"{await restart_all_nodes(network):.1f} s"))
-    return rows
-
-
-async def stop_nearest_agents(network: DistantNetwork, number: int) -> None:
-    """Stop the agents whose absence hurts most: the others then wait for the farthest."""
-    for agent in network.agents[:number]:
-        await agent.stop()
-    await asyncio.sleep(SETTLE_S)
-
-
-async def count_daily_requests(network: DistantNetwork, seconds: int) -> int:
-    """Return an agent's RPC requests per day, except the reads of the head block that an idle agent also makes."""
-    counts = network.agents[-1].chain.request_counts
-    counts.clear()
-    await asyncio.sleep(seconds)
-    return (counts.total() - counts["head"]) * DAY_S // seconds
-
-
-async def survive_outage(network: DistantNetwork) -> int:
-    """Take all endpoints down for OUTAGE_S, and return the number of values that were certified meanwhile."""
-    nodes = (*network.agents, network.aggregator)
-    for node in nodes:
-        node.chain.is_down = True
-    values = len(await network.measure(OUTAGE_S))
-    for node in nodes:
-        node.chain.is_down = False
-    return values
-
-
-async def restart_aggregator(network: DistantNetwork) -> float:
-    """Kill the aggregator, start it again, and return the seconds until it has a value that was due after its start."""
-    await network.aggregator.stop()
-    await asyncio.sleep(DOWN_S)
-    return await _start_aggregator(network)
-
-
-async def restart_all_nodes(network: DistantNetwork, down_s: float = DOWN_S) -> float:
-    """Restart all nodes, and return the seconds until there is a value that was due after their start."""
-    await network.aggregator.stop()
-    while network.agents:
-        await network.agents.pop().stop()
-    await asyncio.sleep(down_s)
-    for start in network.agent_starters:
-        start()
-    return await _start_aggregator(network)
-
-
-async def _start_aggregator(network: DistantNetwork) -> float:
-    began = network.now
-    network.start_aggregator(LOG_RANGE)
-    while max(network.latencies_ms, default=0) < began and network.now < began + RESTART_TIMEOUT_S:
-        await asyncio.sleep(0.1)
-    return network.now - began
-
-
-def _describe(latencies_ms: list[float], ticks: int) -> str:
-    if not latencies_ms:
-        return "no values"
-    median = statistics.median(latencies_ms)
-    missed = ticks - len(latencies_ms)
-    return f"median {median:.0f} ms, maximum {max(latencies_ms):.0f} ms, {missed} missed"

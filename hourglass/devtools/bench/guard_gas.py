@@ -16,7 +16,7 @@ from hourglass.chain.transactions.measured_gas import GasCost
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.devtools.bench.gas import ETHER, count_new_slots
-from hourglass.devtools.bench.rpc import VirtualNodes
+from hourglass.devtools.bench.monitor_requests import VirtualNodes
 from hourglass.devtools.bench.template_service import FEES, PROTOCOL_RECIPIENT, create_schedule
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import OperatorRegistration, deploy_local

@@ -1,4 +1,4 @@
-"""Measures the memory of an aggregator and an agent after many executions, or during one long stream.
+"""Measures the memory of an aggregator and an agent after many executions.
 
 Both nodes run production code on virtual time. They process only some of the executions. For the other executions, the
 aggregator just reads synthetic events, as if another aggregator had done the work.
@@ -36,7 +36,6 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, RevertedCall
 from hourglass.chain.transactions.account import Account
 from hourglass.cli.common.log_setup import set_up_logs
-from hourglass.cli.common.progress import update_progress
 from hourglass.devtools.bench.console import steps
 from hourglass.devtools.bench.figures import memory_mib
 from hourglass.devtools.bench.long_chain import DistantChain, LongLedger
@@ -61,10 +60,6 @@ from hourglass.workflow.execution.events import LoggedEvent, WorkflowCompleted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, WorkflowId
-from hourglass.workflow.streams.latest import StreamValue
-from messages.subjects import PHASES
-from messages.types import TickCertificate
-from messages.wire import decode
 
 BLOCK_S = 2
 EXECUTIONS_PER_BLOCK = 10
@@ -75,7 +70,6 @@ RETENTION_S = 60
 """How long the in-memory chain keeps an execution after its start, so that slow phases can still finish."""
 DRAIN_S = 120
 """Time to wait for all in-flight executions to end."""
-STREAM_BLOCK_S = 12
 OPERATOR_SET = OperatorSetId(Address(b"\xbb" * 20), 1)
 
 
@@ -326,46 +320,3 @@ def ticker_workflow(source_s: float = 0.0, interval_s: int = 1, step: int = 0) -
         return 500_100 + step * ctx.tick
 
     return ticker
-
-
-@dataclass(frozen=True, slots=True)
-class StreamMemory:
-    """The nodes' memory usage after a number of ticks."""
-
-    ticks: int
-    values: int
-    """Number of ticks that were certified."""
-    agent_mib: float
-    aggregator_mib: float
-
-
-def measure_stream(counts: Sequence[int]) -> list[StreamMemory]:
-    """Return one measurement per tick count, in ascending order."""
-    set_up_logs(logging.ERROR)
-    return run_simulated(lambda: _sample_stream(counts), 0)
-
-
-async def _sample_stream(counts: Sequence[int]) -> list[StreamMemory]:
-    found = []
-    elapsed_s = 0
-    async with start_nodes(ticker_workflow(step=1)) as nodes:
-        nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
-        for count in counts:
-            # The execution starts with the first block.
-            while elapsed_s < count + STREAM_BLOCK_S:
-                await asyncio.sleep(STREAM_BLOCK_S)
-                nodes.ledger.mine(STREAM_BLOCK_S)
-                nodes.prune()
-                elapsed_s += STREAM_BLOCK_S
-                update_progress(elapsed_s, counts[-1])
-            sizes = nodes.memory_usage_mib()
-            found.append(StreamMemory(*_latest_certified_tick(nodes), sizes["agent"], sizes["aggregator"]))
-    return found
-
-
-def _latest_certified_tick(nodes: Nodes) -> tuple[int, int]:
-    """Return the latest certified tick and the number of values so far, or zeros if no tick is certified yet."""
-    for stored in reversed(nodes.hub.streams[PHASES.name].messages):
-        if isinstance(message := decode(stored.data), TickCertificate):
-            return message.certified.tick, StreamValue.decode(message.certified.value).count
-    return 0, 0

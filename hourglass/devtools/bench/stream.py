@@ -20,7 +20,7 @@ from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.common.keccak import keccak
-from hourglass.devtools.bench import memory, stream_readers
+from hourglass.devtools.bench import stream_memory, stream_readers
 from hourglass.devtools.bench.figures import cpu_ms, p99, powers_of_ten_to
 from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
 from hourglass.devtools.bench.throughput import send
@@ -261,7 +261,7 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
             agent_mib=round(sample.agent_mib, 1),
             aggregator_mib=round(sample.aggregator_mib, 1),
         )
-        for sample in memory.measure_stream(powers_of_ten_to(ticks))
+        for sample in stream_memory.measure_stream(powers_of_ten_to(ticks))
     ]
 
 

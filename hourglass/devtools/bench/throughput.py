@@ -92,7 +92,10 @@ ACTIVITY_PATHS = {
     "read the chain": ("hourglass/chain/",),
     "journal": ("agent/journal/",),
     "sign, sum and verify": ("hourglass/bls/", "hourglass/certificate/"),
-    "log and count": ("structlog/", "hourglass/monitoring/", "/metrics.py", "/tracing.py", "/spans.py"),
+    "log and count": (
+        *("structlog/", "hourglass/monitoring/"),
+        *("/metrics.py", "/refusal_log.py", "/tracing.py", "/spans.py"),
+    ),
     "bus and messages": ("hourglass/bus/", "nats/", "messages/"),
     "decide": ("aggregator/", "agent/"),
 }
@@ -100,7 +103,7 @@ ACTIVITY_PATHS = {
 first activity that matches. Paths from older versions are included.
 """
 OTHER_ACTIVITY = "event loop, connections"
-STEP_TIMER_FRAME = "/tracing.py:timed_step."
+STEP_TIMER_FRAME = ".py:timed_step."
 """This decorator is on the stack during every step that it times, so it says nothing about the activity."""
 
 

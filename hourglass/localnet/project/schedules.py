@@ -1,23 +1,16 @@
-"""Funds and starts a workflow's declared schedules at once, and restarts its streams after a code change."""
+"""Starts a workflow's declared schedules at once, and restarts its streams after a code change."""
 
 from collections.abc import Sequence, Set
 from pathlib import Path
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.extensions.costs.loads import Service
-from hourglass.localnet.project.feeds import apply_locally
+from hourglass.localnet.project.funding import fund_workflow
 from hourglass.operations.cancelling import cancel
-from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
-from hourglass.operations.declared.gas import find_covered, plan_gas
-from hourglass.operations.declared.needs import find_needs
-from hourglass.operations.declared.plan import Plan
-from hourglass.operations.declared.split import destination_budget, split_funding
-from hourglass.operations.feeds.site import open_site
+from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.releases.handover import StreamMover
-from hourglass.operations.review.funding_review import forecast_on_network
 from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
 from hourglass.operations.schedules.creating import (
     CreatedSchedule,
@@ -71,42 +64,3 @@ async def restart_workflow_streams(payer: Payer, name: str, schedules: Set[Addre
     for schedule in schedules - started:
         if not (await account.schedules.get_overview(schedule)).is_for_events:
             await account.send_owner_call(schedule, "startNow")
-
-
-async def fund_workflow(
-    payer: Payer,
-    vault: AtCostVault,
-    workflow: Workflow,
-    project: ProjectConfig,
-    feeds: Sequence[DeclaredFeed],
-    default_wei: int,
-) -> None:
-    """Fund the creator's balance and the gas deposits, split as by `release publish`. Deposits are paid once.
-
-    Without a declared deposit, the balance gets `default_wei`. Without a declared budget, each workflow raises the
-    budget by what it needs. Raises ConfigError or ChainError.
-    """
-    funding = project.funding
-    definitions = [with_feeds(workflow.compile(), feeds)]
-    needs = find_needs(definitions, payer.chain.chain_id, bool(project.feeds))
-    split = split_funding(funding, needs, payer.chain.chain_id)
-    budget = await vault.budget(payer.address)
-    found = await forecast_on_network(vault, [Service.of(workflow)])
-    deposit_wei = default_wei
-    per_day = budget + found.advised_budget
-    if split.balance is not None:
-        deposit_wei = split.balance.deposit
-        per_day = split.balance.per_day or per_day
-    await payer.send(vault.build_set_budget_call(per_day, 0 if budget else deposit_wei))
-
-    destinations = {
-        other.chain_id: destination_budget(funding, other.chain_id) for other in payer.network.chains
-    }
-    for chain_id, gas in {payer.chain.chain_id: split.gas, **destinations}.items():
-        if gas is None:
-            continue
-        async with open_site(payer, chain_id) as site:
-            plan = Plan()
-            if covered := await find_covered(site, definitions, feeds):
-                await plan_gas(plan, site, gas, covered, advised_per_day=found.feed_advised_budget)
-            await apply_locally(plan, payer)

@@ -20,7 +20,8 @@ from hourglass.project.contract_addresses import (
     requested_names,
     unrecorded_lookups,
 )
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition

@@ -10,7 +10,8 @@ from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.named_arguments import find_stated, setting_name
 from hourglass.operations.project.settings import contract_name, is_forwarder, load_project, resolve_spec
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, read_addresses, unrecorded_lookups
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 

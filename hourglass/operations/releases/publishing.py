@@ -58,7 +58,7 @@ from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import parse_limits, reread_schedules
 from hourglass.operations.schedules.renewals import require_renewals
-from hourglass.project.workflow_files import fresh_imports
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.sandbox_waiver import find_waiver

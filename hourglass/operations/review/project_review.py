@@ -19,7 +19,7 @@ from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.operations.releases.building import load_workflows, prepare_release
 from hourglass.operations.releases.checking import require_locked_imports
 from hourglass.project.contract_addresses import LOCAL_CHAIN, read_all_addresses, unrecorded_lookups
-from hourglass.project.workflow_files import fresh_imports
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.releases.build import check_imports
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.review.definition_warnings import Finding, Severity

@@ -15,7 +15,8 @@ import structlog
 import yaml
 
 from hourglass.bus.config import BusConfig
-from hourglass.bus.nats_client import Error, NodeClient, RejectionTracker, open_client
+from hourglass.bus.nats_client import Error, NodeClient, open_client
+from hourglass.bus.server_errors import RejectionTracker
 from hourglass.errors import BusError
 from messages.wire import MAX_MESSAGE_BYTES, MAX_NESTED_LENGTH
 

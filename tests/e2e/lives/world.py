@@ -24,9 +24,9 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
 from hourglass.common.keccak import keccak
 from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.handler_access import HandlerAccess
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.localnet.nats_server import free_port
-from hourglass.localnet.node_files import HandlerAccess
 from hourglass.runtime.user_cache import cache_folder
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.streams.latest import StreamValue

@@ -15,7 +15,8 @@ from support.system_tools import unavailable
 from agent.performers.probe import probe_sandbox
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import LOCAL_CHAIN
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.releases.build import build_bundle
 from hourglass.releases.bundle import Bundle, digest_of, open_bundle
 from hourglass.releases.config import ReleaseConfig

@@ -34,7 +34,8 @@ from support.waiting import TIMEOUT_S, eventually
 
 from agent.host.client import Host
 from agent.host.supervisor import Supervisor
-from agent.reading.chain_reads import CallChains, ChainReads
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import ChainReads
 from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import installer, policy, reporting
 from agent.releases.config import ReleasesConfig

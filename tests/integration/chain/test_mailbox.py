@@ -29,7 +29,8 @@ from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.deployment import OperatorRegistration, deploy_local, deploy_mailbox
+from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.task_mailbox import deploy_mailbox
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 

@@ -20,7 +20,8 @@ from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.operations.releases.building import build_project, definition_to_register
 from hourglass.project.contract_addresses import LOCAL_CHAIN
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import open_bundle, pack_bundle
 from hourglass.releases.manifest import Dependency

@@ -3,7 +3,7 @@
 import pytest
 
 from hourglass.chain.endpoints import followed_state
-from hourglass.devtools.bench import rpc
+from hourglass.devtools.bench import monitor_requests, rpc
 
 
 @pytest.mark.network
@@ -19,12 +19,12 @@ async def test_idle_nodes_stay_within_their_request_budgets(monkeypatch: pytest.
 
 @pytest.mark.processes
 async def test_a_keepers_nodes_stay_within_their_request_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rpc, "HOUR_S", 600)
-    monkeypatch.setattr(rpc, "KEEPER_WARM_UP_S", 300)
+    monkeypatch.setattr(monitor_requests, "HOUR_S", 600)
+    monkeypatch.setattr(monitor_requests, "KEEPER_WARM_UP_S", 300)
     # Shared views are read again at each full hour, which costs up to 1,000 requests a day. A window of ten minutes
     # would count that six times or not at all, depending on the time of day.
     monkeypatch.setattr(followed_state, "PERIOD_S", 2**40)
-    aggregator, agent = await rpc.measure_keeper(hours=1, every_s=600)
+    aggregator, agent = await monitor_requests.measure_keeper(hours=1, every_s=600)
     assert (aggregator["upkeeps"], aggregator["max_delay_s"] <= 120) == ("1 of 1", True)
     # The lower bounds are a head for every block, and a call for every tick.
     assert 7_200 < aggregator["requests_a_day"] <= 25_000 - 1_000

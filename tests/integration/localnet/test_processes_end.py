@@ -10,7 +10,7 @@ from support.leftover_processes import is_running
 from support.waiting import eventually_blocking
 
 from hourglass.errors import ConfigError
-from hourglass.localnet import node_processes
+from hourglass.localnet import forked_nodes
 from hourglass.localnet.fork_server import NodeLaunch
 from hourglass.localnet.node_processes import NodeProcess
 
@@ -48,7 +48,7 @@ async def test_node_can_be_stopped_after_its_start_is_abandoned(tmp_path: Path) 
 
 def test_the_fork_server_outlives_a_client_that_stopped_waiting(tmp_path: Path) -> None:
     launch = NodeLaunch(("--version",), dict(os.environ), str(tmp_path))
-    server = node_processes.ForkServerClient.start()
+    server = forked_nodes.ForkServerClient.start()
     read_end, write_end = os.pipe()
     os.close(read_end)
     with open(os.devnull, "wb") as output, open(write_end, "wb") as exit_code:
@@ -74,10 +74,10 @@ async def test_files_of_the_folder_that_it_is_started_in_take_no_modules_place(
     (tmp_path / "messages.py").write_text("WHOSE = 'the author'")
     (tmp_path / "queue.py").write_text("WHOSE = 'the author'")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(node_processes, "_FORK_SERVERS", [])
+    monkeypatch.setattr(forked_nodes, "_FORK_SERVERS", [])
     node = NodeProcess(
         "version", ("performer", "serve", WORKFLOW, "--listen", "127.0.0.1:0"), tmp_path / "log"
     )
     await node.start()
     await node.stop()
-    node_processes._ensure_fork_server().stop()
+    forked_nodes._ensure_fork_server().stop()

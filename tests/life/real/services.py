@@ -14,7 +14,8 @@ from support.guides.pages import uncomment_funding
 
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT
-from hourglass.project.workflow_files import fresh_imports, load_file
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_file
 from hourglass.testing.life.project import Project
 from life.launch import CLAIMS, TWO_CHAINS, write_claims_project
 from life.real import stories

@@ -26,7 +26,7 @@ from hourglass.devtools.bench.template_service import GWEI, Execution, GasMarket
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.node_files import new_account
-from hourglass.localnet.project.schedules import fund_workflow
+from hourglass.localnet.project.funding import fund_workflow
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.schedules.account import open_schedule_account

@@ -19,8 +19,10 @@ from agent.host.chain_budget import open_budgeted_rpc
 from agent.performers.python import PythonPerformer
 from agent.performers.python_calls import MAX_CONCURRENT_CALLS, CallServer
 from agent.performers.python_messages import ServiceCall
-from agent.reading.chain_reads import CallChains, ChainReads
-from agent.reading.other_chains import MAX_HEAD_AGE_S, OtherChain, connect_other_chains, other_chain
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import ChainReads
+from agent.reading.other_chains import MAX_HEAD_AGE_S, OtherChain
+from agent.reading.other_endpoints import connect_other_chains, other_chain
 from agent.reading.read_limits import MAX_READS
 from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import policy

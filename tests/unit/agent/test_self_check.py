@@ -11,7 +11,7 @@ from agent.self_check.membership import SetMembership
 from agent.self_check.missed_phases import MissedPhases
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.chain.chain import raw_log
+from hourglass.testing.fakes.chain.logs import raw_log
 from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, OperatorSetId, Tick, TxHash
 from messages.types import Refusal

@@ -7,7 +7,8 @@ import pytest
 from support.nodes.bls_backends import MCL_BUILDS, needs_native
 
 from hourglass.bls.curve import G1_GENERATOR, Backend
-from hourglass.bls.signatures import default_backend, select_backend
+from hourglass.bls.selection import select_backend
+from hourglass.bls.signatures import default_backend
 
 
 @needs_native

@@ -10,7 +10,7 @@ from support.nodes.bls_backends import WASM
 from hourglass.bls import mcl_wasm
 from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, SUBGROUP_ORDER
 from hourglass.bls.mcl_wasm import BUFFER_BYTES, MAX_OPERANDS
-from hourglass.bls.signatures import select_backend
+from hourglass.bls.selection import select_backend
 from hourglass.common import mcl_wasm_package
 from hourglass.common.mcl_wasm_package import MODULE_FILE, PACKAGE, find_module, read_module
 

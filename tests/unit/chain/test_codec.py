@@ -28,7 +28,7 @@ from hourglass.chain.calls import (
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.calldata import call_value_wei, encode_calldata
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.testing.fakes.chain.chain import raw_event
+from hourglass.testing.fakes.chain.logs import raw_event
 from hourglass.workflow.definition import (
     FailurePolicy,
     PhaseDefinition,

@@ -16,7 +16,8 @@ from support.waiting import on_virtual_time
 from unit.chain.test_table_copies import aggregator
 
 from agent.host.chain_budget import open_budgeted_rpc
-from agent.reading.chain_reads import CallChains, ChainReads
+from agent.reading.call_chains import CallChains
+from agent.reading.chain_reads import ChainReads
 from agent.reading.other_chains import OtherChain
 from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases.state_depth import StateDepths

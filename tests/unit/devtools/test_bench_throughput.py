@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.telemetry.tracing import timed_step
+from agent.telemetry.timed_steps import timed_step
 from hourglass.devtools.bench.throughput import END_EVENT_TOPICS, Network, _classify_stack
 from hourglass.errors import ChainError
 from hourglass.testing.virtual_time import run_simulated

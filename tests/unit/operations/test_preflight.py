@@ -19,7 +19,7 @@ from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import templates, write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, unrecorded_lookups, write_addresses
-from hourglass.project.workflow_files import fresh_imports
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.workflow.identifiers import Address
 
 CALL = "      - $Target.performUpkeep(bytes)\n"

@@ -14,7 +14,8 @@ from hourglass.extensions.services.verdict import judge_service
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.services.release_faults import FaultFinder
 from hourglass.project.contract_addresses import LOCAL_CHAIN
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.build import build_bundle
 from hourglass.workflow.release import with_release

@@ -11,12 +11,12 @@ import pytest
 from support.process_state import REPOSITORY
 
 from hourglass.errors import ConfigError, DefinitionError
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.fresh_imports import fresh_imports
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 
 FOR_HANDLERS = """
 import sys
-from hourglass.project.workflow_files import fresh_imports
 from hourglass.project.workflow_files import load_for_handlers
 print(load_for_handlers(sys.argv[1]).name)
 """

@@ -7,6 +7,7 @@
 | `coalition` | the adversary's keys, the signatures it has collected, and re-signing |
 | `chain_requests` | the requests that anybody can build from chain state |
 | `aggregator`, `operators` | the Byzantine nodes |
+| `fees` | a Byzantine aggregator's attacks on the operators' pay |
 | `ticks` | their choices among valid messages, recipients and timings in a tick, and false signals of load |
 | `actions` | the false actions of a `watch`, and a relayer of its ticks |
 | `handovers` | forged, replayed, reordered and withheld handovers of an AVS's own tables |

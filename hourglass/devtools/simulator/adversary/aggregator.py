@@ -16,8 +16,6 @@ from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.pools import DAY_S, PAYOUT_DAYS, Pools, PoolTable
-from hourglass.chain.fees.vault_reader import VaultReader
 from hourglass.chain.transactions.account import Account
 from hourglass.devtools.simulator.adversary.chain_requests import Target, find_targets
 from hourglass.devtools.simulator.adversary.coalition import (
@@ -26,17 +24,15 @@ from hourglass.devtools.simulator.adversary.coalition import (
     corrupt_result,
     encode_outgoing,
 )
+from hourglass.devtools.simulator.adversary.fees import FeeAttacker
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.testing.fakes.bus import MemoryHub
-from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, BPS
-from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.execution.aggregator_order import round_at, round_leader
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp, Round
+from hourglass.workflow.identifiers import Round
 from hourglass.workflow.streams.series import TickSchedule
 from messages.subjects import PHASES
 from messages.types import (
@@ -63,47 +59,6 @@ FRONT_RUN_PROBABILITY = 0.15
 """The fraction of honest aggregators' messages for which the attacker publishes a mutated copy first."""
 UNMUTATED_PROBABILITY = 0.4
 """Fraction of the attacker's own messages that are sent without mutation."""
-FEE_ATTACK_PROBABILITY = 0.7
-
-
-@dataclass(slots=True)
-class FeeAttacker:
-    """Claims that a stream had no certified tick, and that every operator was absent from a pool's work."""
-
-    ledger: Ledger
-    account: Account
-    random: Random
-    trace: Callable[[str], None]
-    _seen: set[object] = field(default_factory=set)
-
-    def attack(self) -> None:
-        """Attack most streams and pools as soon as the vault accepts the call, which is before any honest node."""
-        for tactic, call in self._find_attacks():
-            if self.random.random() < FEE_ATTACK_PROBABILITY:
-                self.trace(tactic)
-                self.ledger.try_send(call, self.account)
-
-    def _find_attacks(self) -> Iterator[tuple[str, CallContract]]:
-        state = self.ledger.latest_block.state
-        vault = VaultReader(MemoryChain(self.ledger), AT_COST_VAULT)
-        for execution, escrow in state.at_cost.escrows.items():
-            for index in escrow.result_times:
-                started = state.executions[execution].phase(index).started
-                if started is not None and self._is_new(stream := (execution, index, started.attempt)):
-                    yield "FALSE_RECOUNT", vault.build_call("recount", stream, [])
-        for table, pool in state.at_cost.pools.items():
-            if self.ledger.head.timestamp >= (pool.since_day + PAYOUT_DAYS) * DAY_S and self._is_new(table):
-                timestamp = ReferenceTimestamp(table.reference_timestamp)
-                members = state.table(OperatorSetId(table.avs, table.operator_set), timestamp)
-                assert members is not None
-                missed = dict.fromkeys(range(len(members.operators)), BPS)
-                pool_table = PoolTable(table.avs, table.operator_set, timestamp, table.curve)
-                yield "FALSE_ABSENCES", Pools(vault).build_payout_call(pool_table, members, 0, missed)
-
-    def _is_new(self, target: object) -> bool:
-        is_new = target not in self._seen
-        self._seen.add(target)
-        return is_new
 
 
 @dataclass(slots=True)

@@ -5,6 +5,7 @@
 | `history` | every block of every fork, with the time for which it was the head |
 | `causes` | whether an execution's starting event happened, and whether the creator authorized it |
 | `values` | the correct results of the simulated workflows |
+| `keyed` | the rules for the ticks of a keyed stream |
 | `signatures` | the rules for observations and attestations |
 | `ticks` | the liveness of streams and alarms |
 | `alarms` | a keeper's executions |

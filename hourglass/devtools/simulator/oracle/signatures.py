@@ -20,13 +20,15 @@ from hourglass.devtools.simulator.oracle.actions import ActionOracle
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.handovers import check_handover, is_handover, is_slot_of_handover
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock, timetable_of
-from hourglass.devtools.simulator.oracle.values import (
-    AWAITED_DELIVERIES,
+from hourglass.devtools.simulator.oracle.keyed import (
     HEADER_BYTES,
-    TickTimetable,
     allowed_distance,
     check_keyed_observation,
     check_keyed_root,
+)
+from hourglass.devtools.simulator.oracle.values import (
+    AWAITED_DELIVERIES,
+    TickTimetable,
     claimed_ticks,
     computed_result,
     decode_alarm,

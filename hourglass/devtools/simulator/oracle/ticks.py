@@ -12,11 +12,8 @@ from math import inf
 
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.history import timetable_of
-from hourglass.devtools.simulator.oracle.values import (
-    is_keyed,
-    parse_columns,
-    stop_tick,
-)
+from hourglass.devtools.simulator.oracle.keyed import parse_columns
+from hourglass.devtools.simulator.oracle.values import is_keyed, stop_tick
 from hourglass.devtools.simulator.workflows import (
     MARKETS,
     alarm_tick,

@@ -8,8 +8,7 @@ connection. Third-party contracts have only the events that a test adds to the l
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from copy import copy
-from dataclasses import dataclass, fields
-from functools import lru_cache
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any
 
@@ -19,7 +18,6 @@ from hourglass.certificate.table_rule import TableFacts, TableLimits
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SubmitPhaseResult
 from hourglass.chain.encoding.calldata import call_target, encode_calldata
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.encoding.decoding import to_camel_case
 from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
@@ -30,7 +28,6 @@ from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.port import Delivered, LoggedDeliveryEvent
 from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import StubContract
 from hourglass.testing.fakes.chain.at_cost.calls import read_vault
@@ -42,20 +39,20 @@ from hourglass.testing.fakes.chain.fee_rules import installed_vault
 from hourglass.testing.fakes.chain.forwarder_rules import read_forwarder, read_gas_deposits
 from hourglass.testing.fakes.chain.handover_rules import read_verifier
 from hourglass.testing.fakes.chain.ledger import ECDSA_VERIFIER, GAS_USED, Ledger, MinedBlock
+from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
 from hourglass.testing.fakes.chain.mock_state import MockStateReads
 from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER
-from hourglass.workflow.definition import Consumer, RegisteredWorkflow
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, alternatives, matches_topics
-from hourglass.workflow.execution.events import LoggedEvent, PhaseFailed, PhaseStarted, WorkflowEvent
+from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.execution.state import ExecutionState, PhaseStatus, status_at
 from hourglass.workflow.handler.chain_reads import ContractError, Transaction
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
-    ZERO_ADDRESS,
     Address,
     Attempt,
     BlockNumber,
@@ -612,46 +609,6 @@ def _phase_view(
         result_hash=keccak(completed.result) if completed else bytes(WORD_BYTES),
         aggregators=mined_block.state.aggregators,
     )
-
-
-@lru_cache(4_096)  # schedules read the same blocks again after each new one
-def raw_log(state_machine: Address, logged: LoggedEvent) -> ChainLog:
-    """The log that eth_getLogs returns for this event."""
-    topics, data = raw_event(load_contract("WorkflowStateMachine"), logged.event)
-    return ChainLog(logged.block, state_machine, topics, data, logged.tx_hash, logged.log_index)
-
-
-def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...], bytes]:
-    """Encode an event as topics and data. Field names map directly to the ABI, apart from the special cases below."""
-    name = type(event).__name__
-    values = {to_camel_case(field.name): getattr(event, field.name) for field in fields(event)}
-    match event:
-        case PhaseStarted(operator_set=operator_set, waiting=waiting):
-            values |= {"avs": operator_set.avs, "operatorSetId": operator_set.number}
-            name = "ConditionalTriggerSet" if waiting else name
-        case PhaseFailed(error=error):
-            values["errorSelector"] = machine.error_selector(error)
-        case _:
-            pass
-    return machine.encode_log(name, values)
-
-
-def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainLog:
-    """Return the log that eth_getLogs would return for an event of `Deliveries`."""
-    event = logged.event
-    values: dict[str, object]
-    if isinstance(event, Delivered):
-        values = {"executionId": event.execution_id, "consumer": event.consumer}
-    else:
-        consumer = event.consumer or Consumer(ZERO_ADDRESS, 0)
-        values = {
-            "workflowId": event.workflow_id,
-            "consumer": consumer.account,
-            "gasLimit": consumer.gas_limit,
-        }
-    values["phaseIndex"] = event.phase_index
-    topics, data = load_contract("Deliveries").encode_log(type(event).__name__, values)
-    return ChainLog(logged.block, deliveries, topics, data, logged.tx_hash, logged.log_index)
 
 
 async def read_memory_table(chain: MemoryChain, table: TableId, interval_s: int = 0) -> TableFacts | None:

@@ -30,11 +30,12 @@ from hourglass.extensions.services.runs import MAX_RUNS
 from hourglass.extensions.services.sources import Destination
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import build_phase_definition
-from hourglass.testing.fakes.chain.chain import MemoryChain, raw_event
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.logs import raw_event
 from hourglass.testing.fakes.chain.reports import MemoryReports
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.authoring.start_rules import MinimumAmountEvent
