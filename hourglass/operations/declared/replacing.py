@@ -155,6 +155,7 @@ class ReplacementPlanner:
     account: ScheduleAccount
     changes: TriggerChanges
     versions: Mapping[str, RegisteredWorkflow]
+    """The version that each of the project's workflows has or will have."""
     creates_all: bool
     """True if other steps create every missing schedule. Otherwise a successor gets the funding of the old schedule."""
     starts_streams: bool
@@ -176,49 +177,81 @@ class ReplacementPlanner:
         self._ending = [old for old in changes.ending if not await self._listings.is_needed_by_policy(old)]
         plan.ending.update(old.overview.schedule for old in self._ending)
         plan.ending.update(overview.schedule for overview in changes.orphaned)
-        successors = [old.successor for old in changes.ending]
-        staying = [old.overview for old in changes.ending if old not in self._ending]
-        acting = {kept.workflow: kept.schedule for kept in staying if not is_held(kept.limits)}
+        acting = self._find_acting()
         for rule in changes.rules:
             inheritance = self._find_inheritance(rule)
-            unfinished = rule.existing if rule.history.is_unfinished else None
             is_stopped = inheritance is not None and bool(inheritance.stop)
             # A trigger that was split has one successor, but every part can share events with it.
-            waits = rule.workflow in acting and rule.is_new and not is_stopped
-            if inheritance is None and (waits or unfinished):
-                inheritance = Inheritance(rule.schedule or acting[rule.workflow])
-            if inheritance is not None:
-                plan.inheritances[rule.key] = replace(inheritance, unfinished=unfinished, waits=waits)
+            waits_for = acting.get(rule.workflow) if rule.is_new and not is_stopped else None
+            self._record_inheritance(rule, inheritance, waits_for)
             if rule.existing is not None:
-                self._note_differences(rule, rule.existing)
-                if rule.existing.is_active or (unfinished and not is_stopped):
-                    plan.starters[rule.workflow].existing.add(rule.existing.schedule)
-            elif not self.creates_all and rule not in successors:
-                plan.unscheduled.add(rule.workflow)
-                plan.notes.append(
-                    f"→ {rule.workflow} declares schedules. To create them, publish with --deposit ETHER, or "
-                    "declare `funding.deposit`."
-                )
-            elif not is_stopped:
-                plan.starters[rule.workflow].planned.append(f"the new schedule ({rule.label})")
-                if rule.timing is not None:
-                    plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
+                self._record_existing(rule, rule.existing, is_stopped)
+            else:
+                self._record_missing(rule, is_stopped)
         plan.notes += [
             _describe_kept(old) for old in changes.kept if old.overview.is_active or old.is_surplus
         ]
         for old in self._ending:
-            if (successor := old.successor) is None or not successor.is_new:
-                continue
-            # A successor that is refused later would leave the old schedule on hold.
-            creator = await inherit_funding(self.account, old, successor)
-            await creator.check(WorkflowStartRules.declaring(successor.start))
-            address = old.overview.schedule
-            # The hold also lets a later run find the successor, so a paused schedule gets one too.
-            if not is_held(old.overview.limits) and not is_for_safe():
-                text = f"Put the schedule {address} of {old.overview.workflow} on hold until its successor exists."
-                # The gas price keeps the schedule from starting anything, without losing its events.
-                hold = partial(_set_gas_price, self.account, address, HELD_GAS_PRICE_WEI)
-                plan.holds[successor.key] = Step(self._chain_id, text, hold)
+            if old.successor is not None and old.successor.is_new:
+                await self._plan_hold(old, old.successor)
+
+    def _find_acting(self) -> dict[str, Address]:
+        """Return, by workflow, an old schedule that keeps starting executions because a policy still needs it."""
+        return {
+            old.overview.workflow: old.overview.schedule
+            for old in self.changes.ending
+            if old not in self._ending and not is_held(old.overview.limits)
+        }
+
+    def _record_inheritance(
+        self, rule: TriggerRule, inheritance: Inheritance | None, waits_for: Address | None
+    ) -> None:
+        """Record how the rule's schedule is set up. It starts nothing while the schedule `waits_for` runs."""
+        unfinished = rule.existing if rule.history.is_unfinished else None
+        if inheritance is None and unfinished is not None:
+            inheritance = Inheritance(unfinished.schedule)
+        if inheritance is None and waits_for is not None:
+            inheritance = Inheritance(rule.schedule or waits_for)
+        if inheritance is not None:
+            waits = waits_for is not None
+            self.plan.inheritances[rule.key] = replace(inheritance, unfinished=unfinished, waits=waits)
+
+    def _record_existing(self, rule: TriggerRule, existing: ScheduleOverview, is_stopped: bool) -> None:
+        """Count the rule's schedule among the workflow's starters if it runs, or will once it is set up."""
+        self._note_differences(rule, existing)
+        if existing.is_active or (rule.history.is_unfinished and not is_stopped):
+            self.plan.starters[rule.workflow].existing.add(existing.schedule)
+
+    def _record_missing(self, rule: TriggerRule, is_stopped: bool) -> None:
+        """Count the rule's future schedule among the workflow's starters, or note that nothing creates it."""
+        plan = self.plan
+        is_successor = any(old.successor == rule for old in self.changes.ending)
+        if not self.creates_all and not is_successor:
+            plan.unscheduled.add(rule.workflow)
+            plan.notes.append(
+                f"→ {rule.workflow} declares schedules. To create them, publish with --deposit ETHER, or "
+                "declare `funding.deposit`."
+            )
+            return
+        if is_stopped:
+            return
+        plan.starters[rule.workflow].planned.append(f"the new schedule ({rule.label})")
+        if rule.timing is not None:
+            plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
+
+    async def _plan_hold(self, old: OldSchedule, successor: TriggerRule) -> None:
+        """Prepare the hold that precedes the successor's creation. Raises ConfigError if that would be refused."""
+        # A successor that is refused later would leave the old schedule on hold.
+        creator = await inherit_funding(self.account, old, successor)
+        await creator.check(WorkflowStartRules.declaring(successor.start))
+        # The hold also lets a later run find the successor, so a paused schedule gets one too.
+        if is_held(old.overview.limits) or is_for_safe():
+            return
+        address = old.overview.schedule
+        text = f"Put the schedule {address} of {old.overview.workflow} on hold until its successor exists."
+        # The gas price keeps the schedule from starting anything, without losing its events.
+        hold = partial(_set_gas_price, self.account, address, HELD_GAS_PRICE_WEI)
+        self.plan.holds[successor.key] = Step(self._chain_id, text, hold)
 
     def _find_inheritance(self, rule: TriggerRule) -> Inheritance | None:
         changes = self.changes
@@ -439,7 +472,8 @@ async def start_pending_events(account: ScheduleAccount, old: EventSchedule, new
                 started += 1
             except RevertedError as error:
                 if not await _has_started(account, occurrence):
-                    left, cause = left + 1, error.detail
+                    left += 1
+                    cause = error.detail
     for count, reason in ((excluded, "They do not match the new trigger."), (left, cause)):
         if count:
             account.progress.warn(

@@ -280,55 +280,93 @@ async def plan_requested_schedules(
 ) -> None:
     """Add a step for each workflow that lacks a schedule. Raises ConfigError or ChainError."""
     unpaid_wei = request.renewal_wei
-
-    async def create(
-        creator: ScheduleCreator,
-        own: Sequence[TriggerRule],
-        creations: Mapping[RuleKey, NewSchedule],
-        renewal_wei: int,
-    ) -> None:
-        timed = [rule for rule in own if rule.timing is not None]
-        # Only a new timed schedule adds to an existing renewal account.
-        renewing = min(timed, key=lambda rule: rule.existing is not None, default=None)
-        for rule in own:
-            wei = renewal_wei if rule is renewing else 0
-            if rule.key in creations:
-                created = await creations[rule.key].apply(wei)
-            else:
-                reusing = replace(creator, is_declared=True)
-                starts = WorkflowStartRules.declaring(rule.start)
-                (created,) = await reusing.create(starts, renewal_deposit_wei=wei)
-            plan.schedules.append(created)
-            note_daily_limits(account, [created])
-
-    for name in (name for name, declared in starts.items() if declared):
+    for name, declared in starts.items():
+        if not declared:
+            continue
+        version = versions[name]
         own = [rule for rule in rules if rule.workflow == name]
-        missing = [rule for rule in own if rule.existing is None]
+        requested = await _RequestedSchedules.prepare(plan, account, request, version, own)
+        sentences = await requested.describe()
+        wei = len(requested.missing) * request.deposit_wei
+        renewal_wei = unpaid_wei if declared.timings and version.definition.has_only_streams else 0
+        if renewal_wei and await requested.pays_renewal_account():
+            sentences.append(f"Pay {ETHER.format_amount(renewal_wei)} into the renewal account.")
+            wei += renewal_wei
+            unpaid_wei = 0
+        apply = partial(requested.create, renewal_wei)
+        if sentences:
+            plan.steps.append(Step(account.chain.chain_id, " ".join(sentences), apply, wei, is_routine=True))
+        else:
+            plan.repairs.append(apply)
+
+
+@dataclass(frozen=True, slots=True)
+class _RequestedSchedules:
+    """The schedules of one workflow's triggers, which one step creates, finishes or repairs."""
+
+    plan: Plan
+    creator: ScheduleCreator
+    rules: Sequence[TriggerRule]
+    creations: Mapping[RuleKey, NewSchedule]
+    """The schedules that are missing, or that an interrupted run has not set up."""
+
+    @classmethod
+    async def prepare(
+        cls,
+        plan: Plan,
+        account: ScheduleAccount,
+        request: RequestedDeposits,
+        version: RegisteredWorkflow,
+        rules: Sequence[TriggerRule],
+    ) -> "_RequestedSchedules":
+        """Choose each new schedule's limits, and add the holds that must precede it. Raises ChainError."""
+        name = version.definition.name
         creator = ScheduleCreator(
             account, account.address, name, request.limits, request.deposit_wei, has_default_limit=True
         )
         creations = {
-            rule.key: await NewSchedule.prepare(plan, creator, versions[name], rule.start)
-            for rule in own
+            rule.key: await NewSchedule.prepare(plan, creator, version, rule.start)
+            for rule in rules
             if rule.existing is None or (rule.history.is_unfinished and rule.key in plan.inheritances)
         }
-        due = {key for key, creation in creations.items() if not (creation.waits and creation.unfinished)}
-        parts = [_describe_requested(creations[rule.key], rule) for rule in own if rule.key in due]
-        parts += await _describe_missing_trust(account, own)
-        wei = len(missing) * request.deposit_wei
-        renewal_wei = unpaid_wei if starts[name].timings and versions[name].definition.has_only_streams else 0
-        if renewal_wei and (
-            any(rule.timing for rule in missing)
-            or not await require_renewals(account.chain, account.network).account_of(account.address)
-        ):
-            parts.append(f"Pay {ETHER.format_amount(renewal_wei)} into the renewal account.")
-            wei = wei + renewal_wei
-            unpaid_wei = 0
-        apply = partial(create, creator, own, creations, renewal_wei)
-        if parts:
-            plan.steps.append(Step(account.chain.chain_id, " ".join(parts), apply, wei, is_routine=True))
-        else:
-            plan.repairs.append(apply)
+        return cls(plan, creator, rules, creations)
+
+    @property
+    def missing(self) -> list[TriggerRule]:
+        """The triggers without a schedule. Each costs one deposit."""
+        return [rule for rule in self.rules if rule.existing is None]
+
+    async def describe(self) -> list[str]:
+        """Return the sentences that announce the step, or none if it changes nothing. Raises ChainError."""
+        sentences = []
+        for rule in self.rules:
+            creation = self.creations.get(rule.key)
+            if creation is not None and not (creation.waits and creation.unfinished):
+                sentences.append(_describe_requested(creation, rule))
+        return sentences + await _describe_missing_trust(self.creator.account, self.rules)
+
+    async def pays_renewal_account(self) -> bool:
+        """Return True if a timed schedule is new, or if the renewal account does not exist yet. Raises ChainError."""
+        if any(rule.timing for rule in self.missing):
+            return True
+        account = self.creator.account
+        return not await require_renewals(account.chain, account.network).account_of(account.address)
+
+    async def create(self, renewal_wei: int) -> None:
+        """Create or repair each schedule, and pay the renewal deposit with one. Raises ConfigError or ChainError."""
+        timed = [rule for rule in self.rules if rule.timing is not None]
+        # Only a new timed schedule adds to an existing renewal account.
+        renewing = min(timed, key=lambda rule: rule.existing is not None, default=None)
+        for rule in self.rules:
+            wei = renewal_wei if rule is renewing else 0
+            if rule.key in self.creations:
+                created = await self.creations[rule.key].apply(wei)
+            else:
+                reusing = replace(self.creator, is_declared=True)
+                starts = WorkflowStartRules.declaring(rule.start)
+                (created,) = await reusing.create(starts, renewal_deposit_wei=wei)
+            self.plan.schedules.append(created)
+            note_daily_limits(self.creator.account, [created])
 
 
 def _describe_requested(creation: NewSchedule, rule: TriggerRule) -> str:

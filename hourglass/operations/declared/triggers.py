@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
@@ -96,6 +96,17 @@ class TriggerChanges:
     kept: list[OldSchedule]
     """The undeclared schedules that the project may never have declared."""
     orphaned: list[ScheduleOverview]
+    """The schedules of removed workflows."""
+
+
+class _Matching(NamedTuple):
+    """The declared triggers, with the schedules that have their terms."""
+
+    rules: list[TriggerRule]
+    surplus: list[OldSchedule]
+    """The schedules that have a trigger's terms and have not ended, although another schedule serves it."""
+    unmatched: list[ScheduleOverview]
+    """The schedules whose terms no trigger has."""
 
 
 async def read_trigger_changes(
@@ -122,6 +133,37 @@ async def read_trigger_changes(
         for overview in await list_own_schedules(account, account.address)
         if overview.workflow in starts or overview.workflow in removed
     ]
+    rules, surplus, unmatched = await _match_declared(account, starts, owned, reuses_idle)
+    extras = await _read_undeclared(account, unmatched, follows_ended)
+    candidates = {old.overview.schedule: old for old in extras if _may_precede(old, extras, removed)}
+    difference = compare(
+        [_as_declared(account, rule, rule.workflow in changed) for rule in rules],
+        [_as_undeclared(old, old.overview.workflow in removed) for old in candidates.values()],
+    )
+    ending = [
+        replace(candidates[address], successor=rules[index]) for address, index in difference.replaced.items()
+    ]
+    ending += [candidates[address] for address in difference.removed]
+    kept = [candidates[address] for address in difference.kept]
+    uncompared = [
+        old for old in extras if old.overview.schedule not in candidates and old.overview.workflow in starts
+    ]
+    for old in (*surplus, *uncompared):
+        if old.mark is ScheduleMark.DECLARED:
+            ending.append(old)
+        else:
+            kept.append(old)
+    orphaned = [old.overview for old in extras if old.overview.workflow in removed]
+    return TriggerChanges(rules, ending, kept, orphaned)
+
+
+async def _match_declared(
+    account: ScheduleAccount,
+    starts: Mapping[str, WorkflowStartRules],
+    owned: Sequence[ScheduleOverview],
+    reuses_idle: bool,
+) -> _Matching:
+    """Choose the schedule that serves each declared trigger, if there is one."""
     was_interrupted = any(is_held(overview.limits) for overview in owned)
     rules = list[TriggerRule]()
     matched = set[Address]()
@@ -129,55 +171,35 @@ async def read_trigger_changes(
     for name, declared in starts.items():
         for start in declared.distinct().rules:
             same = by_preference(await find_same(account, name, start, owned))
-            existing = next((overview for overview in same if reuses_idle or _will_serve(overview)), None)
-            rule = TriggerRule(name, start, existing)
-            if existing is not None and was_interrupted:
-                rule = replace(
-                    rule, history=await read_schedule_history(account.schedules, existing.schedule)
-                )
+            rule = TriggerRule(name, start, _choose_serving(same, reuses_idle))
+            if rule.schedule is not None and was_interrupted:
+                rule = replace(rule, history=await read_schedule_history(account.schedules, rule.schedule))
             # Two rules can differ only in what a schedule does not record, and then share one.
-            surplus += [
-                replace(await _read_old(account, overview), is_surplus=True)
-                for overview in same
-                if overview is not existing and overview.schedule not in matched and not has_ended(overview)
-            ]
+            surplus += await _read_surplus(account, same, {*matched, rule.schedule})
             matched.update(overview.schedule for overview in same)
             rules.append(rule)
-    surplus = [extra for extra in surplus if all(rule.schedule != extra.overview.schedule for rule in rules)]
-    extras = await _read_undeclared(
-        account, [overview for overview in owned if overview.schedule not in matched], follows_ended
-    )
-    old = {other.overview.schedule: other for other in extras if _may_precede(other, extras, removed)}
-    difference = compare(
-        [
-            Declared(
-                _trigger_of(account, rule),
-                rule.schedule,
-                rule.history.created_at,
-                rule.history.is_unfinished,
-                rule.workflow in changed,
-            )
-            for rule in rules
-        ],
-        [_as_undeclared(other, other.overview.workflow in removed) for other in old.values()],
-    )
-    replaced = [replace(old[address], successor=rules[n]) for address, n in difference.replaced.items()]
-    rest = surplus + [
-        other for other in extras if other.overview.schedule not in old and other.overview.workflow in starts
-    ]
-    return TriggerChanges(
+    serving = {rule.schedule for rule in rules}
+    return _Matching(
         rules,
-        [
-            *replaced,
-            *(old[address] for address in difference.removed),
-            *(other for other in rest if other.mark is ScheduleMark.DECLARED),
-        ],
-        [
-            *(old[address] for address in difference.kept),
-            *(other for other in rest if other.mark is not ScheduleMark.DECLARED),
-        ],
-        [other.overview for other in extras if other.overview.workflow in removed],
+        [old for old in surplus if old.overview.schedule not in serving],
+        [overview for overview in owned if overview.schedule not in matched],
     )
+
+
+def _choose_serving(same: Sequence[ScheduleOverview], reuses_idle: bool) -> ScheduleOverview | None:
+    """Return the first of these schedules that serves their trigger, or None if it needs a new one."""
+    return next((overview for overview in same if reuses_idle or _will_serve(overview)), None)
+
+
+async def _read_surplus(
+    account: ScheduleAccount, same: Sequence[ScheduleOverview], assigned: Collection[Address | None]
+) -> list[OldSchedule]:
+    """Return the schedules with one trigger's terms that have not ended, and are not accounted for yet."""
+    return [
+        replace(await _read_old(account, overview), is_surplus=True)
+        for overview in same
+        if overview.schedule not in assigned and not has_ended(overview)
+    ]
 
 
 def _will_serve(overview: ScheduleOverview) -> bool:
@@ -279,6 +301,13 @@ def _trigger_of(account: ScheduleAccount, rule: TriggerRule) -> TriggerKey:
             return TriggerKey.of_event(rule.workflow, event.emitter, from_stored_filter(event.topics))
         case _:
             assert_never(rule.start)
+
+
+def _as_declared(account: ScheduleAccount, rule: TriggerRule, is_changed: bool) -> Declared:
+    history = rule.history
+    return Declared(
+        _trigger_of(account, rule), rule.schedule, history.created_at, history.is_unfinished, is_changed
+    )
 
 
 def _as_undeclared(old: OldSchedule, is_orphaned: bool) -> Undeclared:
