@@ -25,7 +25,7 @@ from agent.handlers import Handlers, Invocation
 from agent.reading.read_point import ReadBlock, ReadPoint, fetch_block, first_block_at_or_after
 from agent.rules.checks import Identity, Rejection
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.port import Chain, PhaseView
+from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.errors import ChainError, DefinitionError, HandlerError
 from hourglass.reasons import Reason
@@ -263,17 +263,25 @@ class TimedWaits:
         else:
             # The block before the oldest tells a condition that has just come to hold from one that has held for long.
             since = BlockNumber(max(window.start.block, oldest.block - 1, oldest_block - 1))
-            moment = await search.find_first_moment(since, {since, *await search.find_call_changes(since)})
-            if moment is not None and moment.block >= since and search.history.logs:
-                await search.make_calls(moment.block)  # They can rule out an event's `all_of`.
+            moment = await _find_moment_with_calls(search, since)
         held = window.clamp(moment)
-        event = earliest_log(search.history.find_awaited_logs(moment))
-        if event is not None and held is not None:
-            before = await fetch_block(BlockNumber(max(0, event.block - 1)), self.chain)
-            event = None if event.block > held.block or search.history.outcome_at(before) else event
-        is_recent = held is not None and is_prompt and held.time >= oldest_time and held.block >= oldest_block
-        read = await fetch_block(held.block, self.chain) if held is not None and is_recent else None
-        return ConditionMet(None if event is None else to_seen_event(event), read)
+        event = await self._find_ending_event(search.history, moment, held)
+        awaited = None if event is None else to_seen_event(event)
+        if held is None or not is_prompt or held.time < oldest_time or held.block < oldest_block:
+            return ConditionMet(awaited)
+        return ConditionMet(awaited, await fetch_block(held.block, self.chain))
+
+    async def _find_ending_event(
+        self, history: WaitHistory, moment: ReadBlock | None, held: ReadBlock | None
+    ) -> ChainLog | None:
+        """Return the first awaited log, unless the wait had ended before it. `held` is `moment` within the window."""
+        event = earliest_log(history.find_awaited_logs(moment))
+        if event is None or held is None:
+            return event
+        before = await fetch_block(BlockNumber(max(0, event.block - 1)), self.chain)
+        if event.block > held.block or history.outcome_at(before):
+            return None
+        return event
 
     async def _find_stated_window(
         self, slot: ObservationSlot, view: PhaseView, wait: StoredWait, confirmed: ReadBlock
@@ -314,6 +322,14 @@ class TimedWaits:
             snapshot=replace(code.snapshot, view=view),
             read_point=ReadPoint(self.chain, window.start, self.identity.confirmations, state_at=state_at),
         )
+
+
+async def _find_moment_with_calls(search: WindowSearch, since: BlockNumber) -> ReadBlock | None:
+    """Return the first moment at which the condition is known to have held, with view calls from block `since` on."""
+    moment = await search.find_first_moment(since, {since, *await search.find_call_changes(since)})
+    if moment is not None and moment.block >= since and search.history.logs:
+        await search.make_calls(moment.block)  # They can rule out an event's `all_of`.
+    return moment
 
 
 def _is_later(threshold: Threshold, time: int, block: float) -> bool:

@@ -158,7 +158,9 @@ def _place(
     if is_guarded:
         phase = replace(phase, _branch=phase._branch or Branch())
     if is_guarded and can_be_skipped(phase):
-        phase, needs = _with_implied_dependencies(phase, earlier), list(requirements.of(phase))
+        as_written = phase
+        phase = _with_implied_dependencies(as_written, earlier)
+        needs = list(requirements.of(as_written))  # An implied dependency is awaited, but is not required.
     elif phase._stated.condition is None:
         return [phase]  # `check_gates` refuses it, unless nothing before it can be skipped.
     outcomes = requirements.outcomes
@@ -168,17 +170,16 @@ def _place(
     if phase.when is not None and is_guarded and can_be_skipped(phase):
         # With these terms, the state machine need not wait for the deadline to skip the phase.
         needs += map(requirements.of_test, decided_terms(known))
-    if must_run and possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known) is FALSE:
-        hint = " A function needs every phase that it names, unless it checks `ctx.has_result`."
-        raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}{hint if phase._stated.required else ''}")
+    if must_run:
+        _require_can_run(phase, possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known))
     if PLANS[phase.phase_type].observes:
         # The state machine does not enforce an observation's gate, and a phase that has one cannot deliver.
         needs = [need for need in needs if not possible.implies(need.holds)]
+        return [
+            _with_gate(phase, [_spell(need, dependencies, requirements, phase) for need in needs], earlier)
+        ]
     terms = [_spell(need, dependencies, requirements, phase) for need in needs]
     own = known if phase.when is None else DynamicCondition()
-    if PLANS[phase.phase_type].observes:
-        gate = join_all(terms)
-        return [phase if gate == Always() else replace(_reading(phase, gate, earlier), _gate=gate)]
     if (spelled := _with_best_spelling(phase, terms, own, requirements, rules)) is not None:
         return [spelled]
     # A decision costs a certificate, rules out a fallback, and ends the execution if it fails.
@@ -186,6 +187,28 @@ def _place(
     spelled = None if indirect == terms else _with_best_spelling(phase, indirect, own, requirements, rules)
     if spelled is not None:
         return [spelled]
+    return _place_after_decision(phase, terms, own, earlier)
+
+
+def _require_can_run(phase: Phase[Any], runs: Formula) -> None:
+    """Raise DefinitionError if the formula under which the phase runs cannot hold."""
+    if runs is FALSE:
+        hint = " A function needs every phase that it names, unless it checks `ctx.has_result`."
+        raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}{hint if phase._stated.required else ''}")
+
+
+def _with_gate(phase: Phase[Any], terms: list[Condition], earlier: Phases) -> Phase[Any]:
+    """Return a phase whose operators observe only if these terms hold."""
+    gate = join_all(terms)
+    if gate == Always():
+        return phase
+    return replace(_reading(phase, gate, earlier), _gate=gate)
+
+
+def _place_after_decision(
+    phase: Phase[Any], terms: list[Condition], own: Condition, earlier: Phases
+) -> list[Phase[Any]]:
+    """Return a new phase that makes the tests which are too long to store, and the phase, which tests its result."""
     waits = [term for term in conjuncts(own) if is_left_to_operators(term)]
     too_long = join_all([*terms, *(term for term in conjuncts(own) if term not in waits)])
     decision = build_decision(_reading(phase, too_long, earlier), too_long, earlier)

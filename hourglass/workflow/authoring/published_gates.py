@@ -3,7 +3,7 @@
 `gates` also uses its output for a project without `rules`, wherever that output is right.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import replace
 from functools import cache
 from typing import Any
@@ -60,26 +60,8 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     # A negated test holds without a value, and the state machine cannot see what only code tests.
     valued = negated | {other.index for other in compared} | _required_by_code(phase, conditions)
     needed = [other for other in earlier if other in listed or other.index in valued]
-    alternatives = tested_phases(_terms_in_code(phase))[0] | tested
-    gates = [
-        other
-        for other in (() if phase.settings.run_if_skipped else needed)
-        if (other.index in valued and _may_fail(other, earlier))
-        or (_may_be_skipped(other, earlier) and other.index not in alternatives - valued)
-    ]
-    terms: list[Condition] = []
-    for gate in gates:
-        # After `when` and `otherwise`, one of the alternatives is enough.
-        either = [
-            HasResult(other.index) if other.index in valued else _taken(other, earlier)
-            for other in gates
-            if other is gate
-            or (
-                not {gate.index, other.index} & valued
-                and exclude_each_other(gate.index, other.index, conditions)
-            )
-        ]
-        terms += [AnyOf(tuple(either))] if len(either) > 1 else conjuncts(either[0])
+    gates = _list_gates(phase, needed, tested, valued, earlier)
+    terms = _list_gate_terms(gates, valued, earlier, conditions)
     if are_contradictory([*terms, *whole], conditions):
         raise DefinitionError(
             f"phase {phase.name!r} could never run, because its condition contradicts itself or the branches that it "
@@ -94,8 +76,46 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
         phase_type=PhaseType.CONDITIONAL,
         trigger_condition=_encode_terms(phase, [*terms, *whole]),
         skip_if_unmet=True,
-        _branch=replace(branch, path=(*branch.path, *terms), awaited=tuple(each.name for each in awaited)),
+        _branch=replace(branch, path=(*branch.path, *terms), awaited=tuple(other.name for other in awaited)),
     )
+
+
+def _list_gates(
+    phase: Phase[Any], needed: Phases, tested: Set[PhaseIndex], valued: Set[PhaseIndex], earlier: Phases
+) -> list[Phase[Any]]:
+    """Return the needed phases whose skip or failure must skip this phase.
+
+    Its stored condition tests the phases in `tested`, and it needs a value from those in `valued`.
+    """
+    if phase.settings.run_if_skipped:
+        return []
+    alternatives = tested_phases(_terms_in_code(phase))[0] | tested
+    return [
+        other
+        for other in needed
+        if (other.index in valued and _may_fail(other, earlier))
+        or (_may_be_skipped(other, earlier) and other.index not in alternatives - valued)
+    ]
+
+
+def _list_gate_terms(
+    gates: Phases, valued: Set[PhaseIndex], earlier: Phases, conditions: Sequence[Condition | None]
+) -> list[Condition]:
+    """Return the terms that all hold if each gate, or one of its alternatives, is taken."""
+    terms: list[Condition] = []
+    for gate in gates:
+        # After `when` and `otherwise`, one of the alternatives is enough.
+        either = [
+            HasResult(other.index) if other.index in valued else _taken(other, earlier)
+            for other in gates
+            if other is gate
+            or (
+                not {gate.index, other.index} & valued
+                and exclude_each_other(gate.index, other.index, conditions)
+            )
+        ]
+        terms += [AnyOf(tuple(either))] if len(either) > 1 else conjuncts(either[0])
+    return terms
 
 
 def are_alternatives(first: PhaseIndex, second: PhaseIndex, phases: Phases) -> bool:
