@@ -1,10 +1,10 @@
 """Searches the source and destination chains for the events and deliveries that a trigger condition waits for."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol
 
+from agent.conditions.remote_deliveries import DestinationChains, WatchedChains
 from agent.handlers import Handlers, Invocation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.block_time import SETTLED_SPAN, first_block_since, require_block
@@ -29,10 +29,7 @@ from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
     BlockNumber,
-    ChainId,
-    ExecutionId,
     PhaseIndex,
-    WorkflowId,
 )
 from hourglass.workflow.starting_event import MAX_OWED_AGE_S
 
@@ -50,76 +47,6 @@ FoundEvents = dict[ChainEvent, ChainLog]
 """The first log found for each awaited event. For an awaited delivery, the agent makes up a log that matches the
 condition.
 """
-MAX_CACHED_NUMBERS = 1_024
-"""Maximum number of execution sequence numbers to cache. An evicted number is looked up again on the source chain."""
-
-
-class DestinationChains(Protocol):
-    """This operator's view of deliveries on destination chains."""
-
-    async def is_delivered(
-        self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
-    ) -> bool:
-        """Return True if the phase's result was delivered to the consumer on that chain. Raises ChainError."""
-        ...
-
-
-class ExecutionNumbers(Protocol):
-    """The part of the source chain's `Deliveries` contract that the agent reads."""
-
-    async def get_execution_number(self, execution_id: ExecutionId) -> int:
-        """Return the execution's sequence number. Raises ChainError."""
-        ...
-
-
-class DestinationReader(Protocol):
-    """The part of a destination chain's `RemoteDeliveries` contract that the agent reads."""
-
-    async def read_config(self) -> object:
-        """Raise ChainError unless the endpoint serves the configured chain and contract. The result is not used."""
-        ...
-
-    async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
-        """Return True if the phase's result in the execution with this number was delivered. Raises ChainError."""
-        ...
-
-
-@dataclass(slots=True)
-class WatchedChains:
-    """The destination chains listed in the agent's `chains` setting."""
-
-    source: ExecutionNumbers | None = None
-    """The source chain's `Deliveries` contract, which stores each execution's sequence number."""
-    remotes: Mapping[ChainId, DestinationReader] = field(default_factory=dict)
-    _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_CACHED_NUMBERS))
-
-    async def is_delivered(
-        self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
-    ) -> bool:
-        """Return True if the result is delivered as of the destination chain's latest block.
-
-        No confirmations are required, because aggregators resubmit a delivery that a reorg removes.
-        """
-        if self.source is None or chain_id not in self.remotes:
-            raise ChainError(
-                Reason.DELIVERIES_UNKNOWN, f"Chain {chain_id} is not listed in the agent's `chains` setting."
-            )
-        remote = self.remotes[chain_id]
-        # Verify the endpoint first (cached): an endpoint for the wrong chain would report on the wrong contract.
-        await remote.read_config()
-        if execution_id not in self._numbers:
-            self._numbers[execution_id] = await self.source.get_execution_number(execution_id)
-        return await remote.is_delivered(workflow_id, phase_index, self._numbers[execution_id])
-
-
-class AlwaysDelivered:
-    """A stub for tests and replays that treats every cross-chain result as delivered."""
-
-    async def is_delivered(
-        self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
-    ) -> bool:
-        """Return True."""
-        return True
 
 
 @dataclass(slots=True)

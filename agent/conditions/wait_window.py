@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from agent.conditions.condition import ViewCalls
+from agent.conditions.view_conditions import ViewCalls
 from agent.conditions.wait_history import WaitHistory
 from agent.reading.read_point import ReadBlock, fetch_block, first_block_at_or_after
 from hourglass.chain.endpoints.provider_errors import STATE_RETENTION_BLOCKS

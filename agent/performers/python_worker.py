@@ -53,9 +53,10 @@ from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Fault, Reason
 from hourglass.runtime.remote_reads import RemoteChainSource
 from hourglass.workflow.authoring.action_streams import complete_value, forwarders_of
-from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase
+from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.call_expiry import add_call_terms
 from hourglass.workflow.authoring.compiling import run_when_function, validate_dynamic_condition
+from hourglass.workflow.authoring.computed_conditions import ConditionCache
 from hourglass.workflow.authoring.waits import find_waiting_branch
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Always, Condition

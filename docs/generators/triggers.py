@@ -12,13 +12,8 @@ from generators.prose import NOTE, table
 from hourglass.cli.config.json_schema import attribute_docstrings, collapse_to_one_line
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.conditions import trigger_conditions, trigger_encoding, trigger_rules
-from hourglass.workflow.conditions.trigger_conditions import (
-    COMPARISON_PHRASES,
-    Comparison,
-    Condition,
-    TriggerConditionType,
-    describe_condition,
-)
+from hourglass.workflow.conditions.trigger_conditions import Comparison, Condition, TriggerConditionType
+from hourglass.workflow.conditions.trigger_description import COMPARISON_PHRASES, describe_condition
 from hourglass.workflow.conditions.trigger_encoding import CHILDREN_ABI, ENVELOPE_ABI, LEAVES
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 

@@ -15,7 +15,8 @@ from hourglass.operations.feeds.site import DeployedContract, open_site
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S, FeedOptions, deploy_guarded_feed
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
+from hourglass.operations.schedules.limit_options import parse_limits
 from hourglass.settings.doubts import explain_bare_duration
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.authored_phase import Phase

@@ -7,7 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from agent.conditions.condition import ConditionMet, reconstruct_condition_met
-from agent.conditions.event_search import AlwaysDelivered, SearchCache
+from agent.conditions.event_search import SearchCache
+from agent.conditions.remote_deliveries import AlwaysDelivered
 from agent.conditions.timed_waits import TimedWaits
 from agent.handlers import Handlers, Invocation
 from agent.reading.other_chains import OtherChains

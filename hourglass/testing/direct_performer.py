@@ -15,7 +15,7 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import RemoteChainSource, serve_chain_read
-from hourglass.workflow.authoring.authored_phase import ConditionCache
+from hourglass.workflow.authoring.computed_conditions import ConditionCache
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import (

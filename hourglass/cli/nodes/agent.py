@@ -6,7 +6,7 @@ from pathlib import Path
 
 import typer
 
-from agent.conditions.event_search import DestinationReader, WatchedChains
+from agent.conditions.remote_deliveries import DestinationReader, WatchedChains
 from agent.config import AgentConfig
 from agent.handlers import Handlers
 from agent.journal.block_log import BlockLog, block_log_of

@@ -39,21 +39,15 @@ from hourglass.operations.schedules.account import (
     open_schedule_account,
     require_schedules,
 )
-from hourglass.operations.schedules.creating import (
-    ScheduleCreator,
-    WorkflowStartRules,
-    note_daily_limits,
-    parse_limits,
-    parse_sponsored_limits,
-)
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, note_daily_limits
 from hourglass.operations.schedules.funding import warn_about_used_limit
+from hourglass.operations.schedules.leftovers import Leftovers, read_leftovers
+from hourglass.operations.schedules.limit_options import parse_limits, parse_sponsored_limits
 from hourglass.operations.schedules.managing import (
-    Leftovers,
     add_funds,
     cancel_started,
     change_limits,
     end_schedule,
-    read_leftovers,
     set_schedule_paused,
     start_now,
     trust_schedule,

@@ -22,7 +22,7 @@ from unittest.mock import patch
 from urllib.parse import urlsplit
 
 from agent import node as agent_node
-from agent.conditions.event_search import WatchedChains
+from agent.conditions.remote_deliveries import WatchedChains
 from agent.egress.egress import Egress
 from agent.handlers import Handlers
 from agent.node_io import Connections

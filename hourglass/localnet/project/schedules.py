@@ -12,13 +12,8 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
-from hourglass.operations.schedules.creating import (
-    CreatedSchedule,
-    ScheduleCreator,
-    WorkflowStartRules,
-    parse_limits,
-    parse_sponsored_limits,
-)
+from hourglass.operations.schedules.creating import CreatedSchedule, ScheduleCreator, WorkflowStartRules
+from hourglass.operations.schedules.limit_options import parse_limits, parse_sponsored_limits
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address
 

@@ -29,12 +29,8 @@ from hourglass.operations.declared.needs import find_deliveries, read_needs
 from hourglass.operations.declared.payers.factory import resolve_payer
 from hourglass.operations.declared.plan import DailyLimits, Plan, Step
 from hourglass.operations.declared.replacing import ReplacementPlanner
-from hourglass.operations.declared.schedules import (
-    RequestedDeposits,
-    SchedulePlanner,
-    plan_renewals,
-    plan_requested_schedules,
-)
+from hourglass.operations.declared.requested_schedules import RequestedDeposits, plan_requested_schedules
+from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
 from hourglass.operations.declared.split import (
     Needs,
     Split,

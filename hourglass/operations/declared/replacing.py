@@ -7,144 +7,39 @@ A Safe's batch is one transaction, so it needs no hold.
 If another account must list the successor in a policy, all this waits for that, and the successor starts nothing.
 """
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from hourglass.chain.calls import CallContract
-from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
-from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.executions.objections import NextExecution, Objections
-from hourglass.chain.executions.resume_plan import RetryStart
-from hourglass.chain.executions.starting_event import locate_starting_event
-from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.terminal_text import Line, WarningLine
-from hourglass.errors import RevertedError
-from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.port import (
     HELD_GAS_PRICE_WEI,
-    EventSchedule,
-    Occurrence,
     ScheduleOverview,
     SpendingLimits,
     is_held,
 )
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.stopping import plan_schedule_end
-from hourglass.operations.declared.creation import NewSchedule
-from hourglass.operations.declared.plan import Plan, Step, describe_limits
+from hourglass.operations.declared.pending_events import MAX_STARTS, start_pending_events
+from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.starter_listings import StarterListings
+from hourglass.operations.declared.successors import find_successor, inherit_funding, plan_successor
 from hourglass.operations.declared.trigger_diff import Inheritance, inherit
 from hourglass.operations.declared.triggers import (
     OldSchedule,
     TriggerChanges,
     TriggerRule,
     describe_payload,
-    find_same,
 )
-from hourglass.operations.pay.credit import find_reachable_vaults
-from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.safe_mode import is_for_safe
-from hourglass.operations.schedules.account import ScheduleAccount, read_funds
-from hourglass.operations.schedules.creating import (
-    ScheduleCreator,
-    WorkflowStartRules,
-    list_own_schedules,
-    parse_sponsored_limits,
-)
-from hourglass.operations.schedules.funding import find_fee_token, find_funding_warnings
-from hourglass.operations.schedules.sponsoring import find_sponsoring_vault, sponsor
+from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.operations.schedules.creating import WorkflowStartRules
+from hourglass.operations.schedules.limit_options import parse_sponsored_limits
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.watching import starts_by_watching
-from hourglass.workflow.identifiers import Address, BlockNumber
-from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
-
-MAX_STARTS = 32
-"""The most events that are started for one schedule. Anyone may emit them, and the creator pays the gas."""
-OVERLAP_WARNING = (
-    " An unlisted schedule runs beside it. Once that is listed, anyone can deliver its unexpired results, and their "
-    "events act twice. To avoid that, edit its trigger again, so that a waiting successor replaces both."
-)
-
-
-@dataclass(slots=True)
-class StarterListings:
-    """Keeps an old schedule until the trust policies that list it as a starter also list its successor."""
-
-    plan: Plan
-    account: ScheduleAccount
-    changes: TriggerChanges
-    creates_all: bool
-    """True if other steps create every missing schedule."""
-    _listed: set[Address] = field(default_factory=set)
-    """The old schedules that such a policy lists."""
-
-    async def hand_over(self, old: OldSchedule) -> bool:
-        """List the successor of a listed schedule. Return False, with a note, if a policy cannot be read."""
-        # A chain can fail between the plan and the listing.
-        is_listed = old.overview.schedule in self._listed and not is_for_safe()
-        if old.successor is not None and is_listed and (unread := await self._list(old.successor)):
-            self.account.progress.warn(_describe_unread(old, unread))
-            return False
-        return True
-
-    async def is_needed_by_policy(self, old: OldSchedule) -> bool:
-        """Return True, with a note, if consumers accept this schedule but not yet those that the project declares.
-
-        A policy that cannot be read may be such a policy.
-        """
-        account = self.account
-        name = old.overview.workflow
-        address = old.overview.schedule
-        rules = [
-            rule
-            for rule in self.changes.rules
-            if rule.workflow == name and (rule.existing or self.creates_all or rule == old.successor)
-        ]
-        new = [rule for rule in rules if rule.is_new]
-        successors = [rule.schedule for rule in new or rules]
-        if not successors or not old.overview.is_active:
-            return False
-        unread: list[int] = []
-        async with find_workflow_policies(account, account.address, name, unread=unread) as policies:
-            if unread:
-                self.plan.warn(_describe_unread(old, unread))
-                return True
-            for policy in policies:
-                if not await policy.read_one("isStarter", address):
-                    continue
-                owner = await policy.read_one("owner")
-                if owner == account.address:
-                    self._listed.add(address)
-                    continue
-                if is_held(old.overview.limits) or all(
-                    [successor and await policy.read_one("isStarter", successor) for successor in successors]
-                ):
-                    continue
-                self.plan.warn(
-                    f"Schedule {address} of {name} keeps running until policy {policy} lists its successor and "
-                    "you publish again. Leave it listed, so that its results can still be delivered."
-                    + ("" if new else OVERLAP_WARNING)
-                )
-                return True
-        return False
-
-    async def _list(self, rule: TriggerRule) -> list[int]:
-        """List a rule's schedule in the creator's policies. Return the chains whose policies cannot be read."""
-        latest = await self.account.chain.latest_workflow(self.account.address, rule.workflow)
-        assert latest is not None
-        address = rule.schedule or await find_successor(self.account, rule)
-        return await allow_in_policies(self.account, latest, address)
-
-
-def _describe_unread(old: OldSchedule, chain_ids: Sequence[int]) -> str:
-    return (
-        f"Schedule {old.overview.schedule} of {old.overview.workflow} is not ended, because the trust policies on "
-        f"chain {', '.join(map(str, chain_ids))} cannot be read, and may not list its successor. Run this command "
-        "again once they can."
-    )
+from hourglass.workflow.identifiers import Address
 
 
 @dataclass(slots=True)
@@ -450,148 +345,3 @@ async def end_hold(account: ScheduleAccount, schedule: Address, chosen: Spending
 async def _set_gas_price(account: ScheduleAccount, schedule: Address, wei: int) -> None:
     limits = replace(await account.schedules.limits(schedule), max_gas_price_wei=wei)
     await account.send_owner_call(schedule, "setLimits", limits.as_tuple())
-
-
-async def start_pending_events(account: ScheduleAccount, old: EventSchedule, new: EventSchedule) -> None:
-    """Start the old schedule's events that match the new one, and precede its block. Raises ChainError."""
-    started = 0
-    left = 0
-    excluded = 0
-    cause = f"Only {MAX_STARTS} are started."
-    # The old schedule starts the new code, which must get only what its own trigger lets through.
-    narrowed = replace(new, address=old.address, since=old.since)
-    matching = {_identity(event) async for event in _scan(account, narrowed, new.since)}
-    async for occurrence in _find_pending(account, old, new.since):
-        if _identity(occurrence) not in matching:
-            excluded += 1
-        elif started == MAX_STARTS:
-            left += 1
-        else:
-            try:
-                await account.send(CallContract(old.address, encode_start(occurrence)), "Starting an event")
-                started += 1
-            except RevertedError as error:
-                if not await _has_started(account, occurrence):
-                    left += 1
-                    cause = error.detail
-    for count, reason in ((excluded, "They do not match the new trigger."), (left, cause)):
-        if count:
-            account.progress.warn(
-                f"{count:,} of the events before block {new.since} got no execution of {old.workflow}. {reason}"
-            )
-
-
-async def _scan(
-    account: ScheduleAccount, schedule: EventSchedule, before: BlockNumber
-) -> AsyncIterator[Occurrence]:
-    """Yield the events that an aggregator would find."""
-    since = None
-    while since is None or since < before:
-        scan = await account.schedules.scan_events((schedule,), since)
-        if since is None:
-            async for occurrence in account.schedules.scan_past_events(schedule, min(scan.first, before)):
-                yield occurrence
-        for occurrence in scan.occurrences:
-            if occurrence.at < before:
-                yield occurrence
-        since = BlockNumber(scan.through + 1)
-
-
-async def _find_pending(
-    account: ScheduleAccount, schedule: EventSchedule, before: BlockNumber
-) -> AsyncIterator[Occurrence]:
-    """Yield the events that an aggregator would still start, and that operators would accept."""
-    chain = account.chain
-    if (latest := await chain.latest_workflow(account.address, schedule.workflow)) is None:
-        return
-    deliveries = await open_deliveries(chain, account.network.chain)
-    objections = Objections(chain, EvmInitiators(chain, deliveries, account.schedules))
-    async for occurrence in _scan(account, schedule, before):
-        assert occurrence.event is not None
-        if await _has_started(account, occurrence):
-            continue
-        if (located := await locate_starting_event(chain, occurrence.event)) is None:
-            continue
-        start = RetryStart((await chain.head()).timestamp, is_by_owner=False)
-        if not await objections.object_to_aggregator(
-            NextExecution(schedule.address, *located, latest, start)
-        ):
-            yield occurrence
-
-
-async def _has_started(account: ScheduleAccount, occurrence: Occurrence) -> bool:
-    event = occurrence.event
-    assert event is not None
-    log = event.transaction_hash, event.index, event.topics, event.data
-    starter, _ = await account.chain.view(load_contract("EventSchedule"), occurrence.schedule, "begun", log)
-    return any(starter)
-
-
-def _identity(occurrence: Occurrence) -> tuple[bytes, int]:
-    assert occurrence.event is not None
-    return occurrence.event.transaction_hash, occurrence.event.index
-
-
-async def inherit_funding(account: ScheduleAccount, old: OldSchedule, rule: TriggerRule) -> ScheduleCreator:
-    """Return a creator of schedules with the old schedule's limits, and its deposit including refunds."""
-    overview = old.overview
-    assert overview.limits is not None
-    limits = replace(overview.limits, runs=UNLIMITED_RUNS)
-    if is_held(overview.limits):
-        wei = (old.history.chosen or parse_sponsored_limits(account.network)).max_gas_price_wei
-        limits = replace(limits, max_gas_price_wei=wei)
-    deposit_wei = 0
-    if overview.sponsor is None:
-        funds = await read_funds(account.chain, await find_reachable_vaults(account), overview.schedule)
-        deposit_wei = funds.get(None, 0)
-    elif (old.timing is None) != (rule.timing is None):
-        limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
-    return ScheduleCreator(account, account.address, rule.workflow, limits, deposit_wei, is_declared=True)
-
-
-async def plan_successor(
-    plan: Plan, account: ScheduleAccount, old: OldSchedule, rule: TriggerRule, version: RegisteredWorkflow
-) -> None:
-    """Add the step that creates, finishes or repairs a successor. Raises ConfigError or ChainError."""
-    address = old.overview.schedule
-    creator = await inherit_funding(account, old, rule)
-    vault = await find_sponsoring_vault(account.chain, account.address, address)
-    wei = creator.deposit_wei
-    creation = await NewSchedule.prepare(plan, creator, version, rule.start)
-
-    async def create() -> None:
-        if rule.existing is None or creation.unfinished is not None:
-            created = await creation.apply()
-        else:
-            (created,) = await creator.create(WorkflowStartRules.declaring(rule.start))
-        plan.schedules.append(created)
-        if vault is not None:
-            await sponsor(account, vault, [created.address])
-
-    if creation.unfinished is not None and not creation.waits:
-        plan.steps.append(Step(account.chain.chain_id, creation.describe_finish(), create))
-        return
-    if rule.existing is not None:
-        plan.repairs.append(create)
-        return
-    limits = creation.limits
-    runs = creation.describe_runs()
-    funds = "which the balance pays for" if vault is not None else f"with {ETHER.format_amount(wei)}"
-    text = (
-        f"Create a schedule of {rule.workflow} {funds}, like {address}. It may pay "
-        f"{describe_limits(limits.per_day_wei, limits.max_gas_price_wei)}{runs}. Immutable: {rule.label}."
-        f"{creation.describe_pause()}"
-    )
-    plan.steps.append(Step(account.chain.chain_id, text, create, wei, estimate=runs))
-    if vault is not None:
-        return
-    warnings = await find_funding_warnings(account.chain, version, account.address, rule.timing, limits, wei)
-    plan.warn(*(f"{rule.workflow}: {warning}" for warning in warnings))
-    if token := await find_fee_token(account.chain):
-        plan.warn(f"Fees are paid in the token {token}. Transfer some to each new schedule once it exists.")
-
-
-async def find_successor(account: ScheduleAccount, rule: TriggerRule) -> Address:
-    """Return the newest schedule with a rule's terms, which an earlier step has created. Raises ChainError."""
-    owned = await list_own_schedules(account, account.address)
-    return (await find_same(account, rule.workflow, rule.start, owned))[-1].schedule

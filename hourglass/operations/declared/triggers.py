@@ -9,15 +9,10 @@ from hourglass.extensions.schedules.contracts.event_names import describe_filter
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits, is_held
 from hourglass.operations.declared.trigger_diff import Declared, TriggerKey, Undeclared, compare
 from hourglass.operations.schedules.account import ScheduleAccount
-from hourglass.operations.schedules.creating import (
-    ScheduleCreator,
-    WorkflowStartRules,
-    by_preference,
-    can_start,
-    list_own_schedules,
-)
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
 from hourglass.operations.schedules.history import ScheduleHistory, read_schedule_history
 from hourglass.operations.schedules.owned import has_ended
+from hourglass.operations.schedules.reusable import by_preference, can_start, list_own_schedules
 from hourglass.workflow.authoring.start_rules import MinimumAmountEvent, StartRule, timing_of
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.durations import exact_duration

@@ -17,7 +17,7 @@ from hourglass.operations.pay.credit import (
 from hourglass.operations.pay.locks import VaultLock
 from hourglass.operations.pay.prepared_vault import find_prepared_vault
 from hourglass.operations.payer import Payer
-from hourglass.operations.schedules.managing import release_refunds, withdraw_refund
+from hourglass.operations.schedules.leftovers import release_refunds, withdraw_refund
 from hourglass.workflow.identifiers import Address
 
 

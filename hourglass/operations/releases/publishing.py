@@ -29,7 +29,7 @@ from hourglass.extensions.delivery.contracts.consumers import (
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.declared.plan import Blocker, Plan, Step
 from hourglass.operations.declared.project import Confirm, Declarations, batch_cancelling_steps
-from hourglass.operations.declared.schedules import RequestedDeposits
+from hourglass.operations.declared.requested_schedules import RequestedDeposits
 from hourglass.operations.declared.split import has_own_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
@@ -56,7 +56,8 @@ from hourglass.operations.review.deployed_forwarders import review_deployed_forw
 from hourglass.operations.review.network_checks import FUNDS_RULE, PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.schedules.creating import parse_limits, reread_schedules
+from hourglass.operations.schedules.creating import reread_schedules
+from hourglass.operations.schedules.limit_options import parse_limits
 from hourglass.operations.schedules.renewals import require_renewals
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.reasons import Reason

@@ -27,7 +27,7 @@ from hourglass.operations.releases.starter_admission import open_listings
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.releases.waiting import announce_restarts
 from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.schedules.creating import list_own_schedules
+from hourglass.operations.schedules.reusable import list_own_schedules
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of

@@ -9,8 +9,8 @@ from hourglass.operations.declared.plan import Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
-from hourglass.operations.schedules.creating import can_start, list_own_schedules
 from hourglass.operations.schedules.owned import is_closed, list_schedules
+from hourglass.operations.schedules.reusable import can_start, list_own_schedules
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.occurrences import next_occurrence_after

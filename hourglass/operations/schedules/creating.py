@@ -3,9 +3,7 @@
 Each schedule is also authorized, so that the workflow's consumer contracts accept the executions that it starts.
 """
 
-import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import assert_never
 
@@ -13,15 +11,12 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.common.terminal_text import Line, WarningLine
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.costs.loads import Service
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.budget import (
-    DEFAULT_DEPOSIT_DAYS,
     START_GAS,
     default_daily_limit,
 )
@@ -34,7 +29,6 @@ from hourglass.extensions.schedules.contracts.event_names import describe_trigge
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
-from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.pay.next_vault import is_latest_vault
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import (
@@ -52,8 +46,8 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
 )
 from hourglass.operations.schedules.history import read_schedule_history
-from hourglass.operations.schedules.owned import has_ended, is_closed, list_schedules
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
+from hourglass.operations.schedules.reusable import by_preference, can_start, list_own_schedules
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
     is_meant_for_sponsorship,
@@ -83,7 +77,6 @@ from hourglass.workflow.starting_event import (
 )
 from hourglass.workflow.streams.series import alarm_plan_of
 
-POLL_S = 0.5
 CLOCK_MARGIN_S = 600
 """How far the time from which a first occurrence was counted can be ahead of a lagging endpoint's latest block."""
 
@@ -572,33 +565,6 @@ def _require_allowed(new: Sequence[_PlannedSchedule]) -> None:
             raise invalid_config_error(plan.refusal)
 
 
-async def list_own_schedules(account: ScheduleAccount, creator: Address) -> list[ScheduleOverview]:
-    """Return the account's schedules of a creator's workflows, except closed ones. Raises ChainError."""
-    chain = account.chain
-    with suppress(TimeoutError):
-        # Wait for pending transactions: an interrupted command may have left one in the mempool.
-        async with asyncio.timeout(account.network.chain.transaction_patience_s):
-            while await chain.next_nonce(account.address) > await chain.mined_nonce(account.address):
-                await asyncio.sleep(POLL_S)
-    return [
-        overview
-        for overview in await list_schedules(account.schedules)
-        if (overview.owner, overview.creator) == (account.address, creator) and not is_closed(overview.limits)
-    ]
-
-
-def can_start(overview: ScheduleOverview) -> bool:
-    """Return True for an active schedule with funds, or one that an interrupted command has yet to sponsor."""
-    return overview.is_active and (overview.can_pay or is_meant_for_sponsorship(overview.limits))
-
-
-def by_preference(schedules: Sequence[ScheduleOverview]) -> list[ScheduleOverview]:
-    """Return the schedules that can start, oldest first, and then the empty, paused and ended ones, newest first."""
-    idle = [overview for overview in reversed(schedules) if not can_start(overview)]
-    idle.sort(key=lambda overview: (not overview.is_active, has_ended(overview)))
-    return [*filter(can_start, schedules), *idle]
-
-
 def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> None:
     """Report the daily limit of each new schedule, in ether and in starts."""
     for schedule in schedules:
@@ -611,26 +577,3 @@ def note_daily_limits(payer: Payer, schedules: Sequence[CreatedSchedule]) -> Non
                 f"Schedule {schedule.address} may spend {format_ether(limits.per_day_wei)} a day{purpose}{allowance}. "
                 f"To change that, run `hourglass schedule limit {schedule.address} --per-day ETHER`."
             )
-
-
-def parse_limits(
-    network: NetworkConfig, deposit: str, per_day: str | None, max_gas_price_gwei: float | None
-) -> tuple[SpendingLimits, int, bool]:
-    """Return the spending limits, the deposit in wei, and whether the daily limit is the default.
-
-    Raises ConfigError(INVALID_CONFIG).
-    """
-    deposit_wei = ETHER.parse_amount(deposit, "--deposit")
-    price = network.chain.max_fee_gwei if max_gas_price_gwei is None else max_gas_price_gwei
-    per_day_wei = (
-        deposit_wei // DEFAULT_DEPOSIT_DAYS if per_day is None else ETHER.parse_amount(per_day, "--per-day")
-    )
-    return SpendingLimits(per_day_wei, to_wei(price, GWEI_DECIMALS)), deposit_wei, per_day is None
-
-
-def parse_sponsored_limits(
-    network: NetworkConfig, per_day: str | None = None, max_gas_price_gwei: float | None = None
-) -> SpendingLimits:
-    """Return the limits of an account without a deposit. Raises ConfigError(INVALID_CONFIG)."""
-    limits, _, is_default = parse_limits(network, "0", per_day, max_gas_price_gwei)
-    return replace(limits, per_day_wei=NO_DAILY_LIMIT) if is_default else limits

@@ -11,7 +11,7 @@ from typing import Any
 import structlog
 
 from agent import node as agent_node
-from agent.conditions.event_search import WatchedChains
+from agent.conditions.remote_deliveries import WatchedChains
 from agent.handlers import Handlers
 from agent.journal.sqlite import Journal
 from agent.node_io import Connections

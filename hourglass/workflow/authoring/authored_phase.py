@@ -1,18 +1,12 @@
-"""The phase decorators' types and shared options, the `Phase` that they return, and computed trigger conditions.
+"""The `Phase` that a decorator returns, with its settings and the condition that its author wrote."""
 
-An on-chain workflow definition cannot contain a function. It therefore stores a placeholder instead of the computed
-condition.
-"""
-
-import inspect
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial, wraps
-from typing import Any, Protocol, TypedDict, TypeVar, overload
+from typing import Any, TypeVar
 
-from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.triggers import compare_phase
 from hourglass.workflow.conditions.stored_waits import WaitForm
@@ -23,12 +17,10 @@ from hourglass.workflow.conditions.trigger_conditions import (
     Comparison,
     Condition,
     FilteredEvent,
-    TriggerError,
     leaves_of,
 )
 from hourglass.workflow.conditions.truth_values import is_tested_by_author
 from hourglass.workflow.definition import Consumer, TriggerMode
-from hourglass.workflow.encoding.calls import Contract
 from hourglass.workflow.encoding.slips import reject_slip
 from hourglass.workflow.encoding.value_codecs import BOOL, ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
@@ -40,8 +32,6 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers.basic import Reducer
 from hourglass.workflow.reducers.tolerance import ValueTolerance
 from hourglass.workflow.schedules.terms import parse_uint32_seconds
-from hourglass.workflow.streams.keyed.tree import MerkleRoot
-from hourglass.workflow.streams.latest import Latest
 
 T = TypeVar("T")
 Handler = Callable[[Context], Coroutine[Any, Any, T]]
@@ -140,7 +130,9 @@ class Stated:
     """The author's function, if the compiler has added the phase to run it."""
 
 
-_phases_as_values: ContextVar[list[tuple[str, bool]] | None] = ContextVar("phases_as_values", default=None)
+phases_used_as_values: ContextVar[list[tuple[str, bool]] | None] = ContextVar(
+    "phases_as_values", default=None
+)
 """While a condition's function runs, the names of the phases that Python has compared or taken for true."""
 
 
@@ -213,7 +205,7 @@ class Phase(PhaseReference[T]):
     def __bool__(self) -> bool:
         self._record_use_as_value(is_constant=True)
         # Code may test whether it has another phase at all, but a `bool` phase is itself a condition.
-        if self.result_type == BOOL and _phases_as_values.get() is None and is_tested_by_author():
+        if self.result_type == BOOL and phases_used_as_values.get() is None and is_tested_by_author():
             reject_slip(
                 f"phase {self.name!r} is not a bool, and would always count as true: make a branch with "
                 f"`when({self.name})`, join conditions with all_of and any_of, or test `ctx.result({self.name})`. To "
@@ -230,7 +222,7 @@ class Phase(PhaseReference[T]):
 
     def _record_use_as_value(self, is_constant: bool) -> None:
         """Note a test of the phase itself. It `is_constant` unless the code may only be looking the phase up."""
-        if (uses := _phases_as_values.get()) is not None:
+        if (uses := phases_used_as_values.get()) is not None:
             uses.append((self.name, is_constant))
 
     def __lt__(self, value: int | Decimal) -> Condition:
@@ -265,9 +257,6 @@ def parse_check_interval(given: Duration | None, mode: TriggerMode, timeout_s: i
     return every_s
 
 
-CONDITION_CACHE_SIZE = 1_024
-
-
 @dataclass(frozen=True, slots=True)
 class FixedCondition:
     """A `when` function that always returns the same trigger condition.
@@ -289,105 +278,3 @@ def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
         return ()
     events = (leaf for leaf in leaves_of(when.condition) if isinstance(leaf, FilteredEvent))
     return tuple(event.where for event in events if event.where is not None)
-
-
-@dataclass(slots=True)
-class ConditionCache:
-    """A cache of the trigger conditions that `when` functions have returned.
-
-    An awaited event may arrive weeks after the phase started. By then, the RPC endpoint may have pruned the state that
-    `when` reads. Calling `when` again would fail, so the cached condition is used.
-    """
-
-    _conditions: BoundedCache[tuple[object, ...], Condition] = field(
-        default_factory=lambda: BoundedCache(CONDITION_CACHE_SIZE)
-    )
-
-    def store(
-        self, phase: Phase[Any], context: Context, given: Condition, state_block: int | None = None
-    ) -> Condition:
-        """Cache the condition for this phase attempt, and return it."""
-        self._conditions[_attempt_cache_key(phase, context, state_block)] = given
-        return given
-
-    def get_cached(
-        self, phase: Phase[Any], context: Context, state_block: int | None = None
-    ) -> Condition | None:
-        """Return the cached condition for this phase attempt, or None if it is not cached."""
-        return self._conditions.get(_attempt_cache_key(phase, context, state_block))
-
-
-def _attempt_cache_key(phase: Phase[Any], context: Context, state_block: int | None) -> tuple[object, ...]:
-    # After a reorg the same attempt may start in another block or with other inputs.
-    start_block = None if context.reader is None else (context.reader.block, context.reader.time)
-    inputs = hash((context.payload, *context.results.items()))
-    return phase, context.execution_id, context.attempt, context.operator, start_block, state_block, inputs
-
-
-async def call_when_function(function: When, context: Context, is_strict: bool) -> object:
-    """Call a condition's function and return its result, awaiting it if necessary. Exceptions propagate.
-
-    Without `is_strict`, a phase may be tested itself on the way to a condition, as in release 0.9.0.
-    """
-    uses = list[tuple[str, bool]]()
-    recording = _phases_as_values.set(uses)
-    try:
-        given: object = function(context)
-        given = await given if inspect.isawaitable(given) else given
-    finally:
-        _phases_as_values.reset(recording)
-    for name, is_constant in uses:
-        if isinstance(given, bool):
-            raise TriggerError(
-                f"the condition is {given} for every result, because it tests the phase {name!r} itself: test "
-                f"`ctx.result({name})`, or use result_equals or result_differs."
-            )
-        if is_constant and is_strict:
-            raise TriggerError(
-                f"the function tests the phase {name!r} itself, which gives the same answer for every result: test "
-                f"`ctx.result({name})`, or join conditions with all_of and any_of."
-            )
-    return given
-
-
-class PhaseKeywords(TypedDict, total=False):
-    """Keyword options accepted by every phase, including `Workflow.combine`. See `Workflow` for their meaning."""
-
-    avs: Address | str | None
-    required_stake: int | str
-    attempts: int
-    on_failure: str | Phase[Any]
-    run_if_skipped: bool
-    stored: str
-    calls_expire: Duration | None
-    deliver_to: Consumer | Contract | Address | str | Sequence[Consumer | Contract | Address | str] | None
-
-
-class DecoratorKeywords(PhaseKeywords, total=False):
-    """Keyword options accepted by every phase decorator. See `Workflow` for their meaning."""
-
-    after: Sequence[Phase[Any] | str]
-    name: str | None
-    decimals: int | None
-
-
-class ResultDecorator(Protocol):
-    """The decorator for a phase whose result is its handler's value. A `Decimal` becomes an integer."""
-
-    @overload
-    def __call__(self, handler: Handler[Decimal], /) -> Phase[int]: ...
-
-    @overload
-    def __call__(self, handler: Handler[T], /) -> Phase[T]: ...
-
-
-class StreamDecorator(Protocol):
-    """The decorator for a stream with the default reducer. The handler returns one integer, or one for each key."""
-
-    @overload
-    def __call__(self, handler: Handler[int | Decimal], /) -> Phase[Latest[int]]: ...
-
-    @overload
-    def __call__(
-        self, handler: Handler[dict[str, int] | dict[str, Decimal]], /
-    ) -> Phase[Latest[MerkleRoot]]: ...

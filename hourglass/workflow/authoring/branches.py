@@ -7,17 +7,11 @@ from typing import Any, Unpack
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
-from hourglass.workflow.authoring.authored_phase import (
-    Branch,
-    DecoratorKeywords,
-    Handler,
-    Phase,
-    ResultDecorator,
-    When,
-)
+from hourglass.workflow.authoring.authored_phase import Branch, Handler, Phase, When
 from hourglass.workflow.authoring.call_expiry import with_reads_at
 from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOptions
 from hourglass.workflow.authoring.decisions import build_test, returned_true
+from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, ResultDecorator
 from hourglass.workflow.authoring.default_attempts import DEFAULT_ATTEMPTS
 from hourglass.workflow.authoring.earlier_events import list_ancestors
 from hourglass.workflow.authoring.phase_lists import (

@@ -5,13 +5,14 @@ from fractions import Fraction
 from typing import Any
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When, call_when_function
+from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When
 from hourglass.workflow.authoring.call_expiry import check_attempts_with_reads_at
 from hourglass.workflow.authoring.comparisons import (
     find_misread_comparisons,
     has_new_comparison,
     read_condition,
 )
+from hourglass.workflow.authoring.computed_conditions import call_when_function
 from hourglass.workflow.authoring.default_attempts import count_attempts
 from hourglass.workflow.authoring.earlier_events import check_foreseen_events
 from hourglass.workflow.authoring.function_values import interpret_value, is_stray_number

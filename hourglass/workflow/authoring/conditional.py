@@ -10,16 +10,15 @@ from hourglass.workflow.authoring.alarm_options import (
     phases_passed_to_found,
 )
 from hourglass.workflow.authoring.authored_phase import (
-    DecoratorKeywords,
     FixedCondition,
     Handler,
     Phase,
-    ResultDecorator,
     Stated,
     Watch,
     When,
     parse_check_interval,
 )
+from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, ResultDecorator
 from hourglass.workflow.authoring.phase_graph import PhaseGraph
 from hourglass.workflow.authoring.phase_lists import list_names, with_dependencies
 from hourglass.workflow.authoring.triggers import to_condition

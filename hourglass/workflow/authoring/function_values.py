@@ -7,8 +7,9 @@ guess raises an error and never decides a branch.
 from typing import Any
 
 from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
-from hourglass.workflow.authoring.authored_phase import Phase, When, call_when_function
+from hourglass.workflow.authoring.authored_phase import Phase, When
 from hourglass.workflow.authoring.comparisons import find_misread_comparisons
+from hourglass.workflow.authoring.computed_conditions import call_when_function
 from hourglass.workflow.authoring.phase_lists import Phases
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
 from hourglass.workflow.conditions.forms import NEVER

@@ -6,18 +6,13 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, get_args, get_origin
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.authoring.authored_phase import (
-    DecoratorKeywords,
-    Handler,
-    Phase,
-    PhaseSettings,
-    checkable,
-)
+from hourglass.workflow.authoring.authored_phase import Handler, Phase, PhaseSettings, checkable
 from hourglass.workflow.authoring.call_expiry import (
     check_calls_expire,
     parse_calls_expire,
     with_alarm_streams,
 )
+from hourglass.workflow.authoring.decorator_types import DecoratorKeywords
 from hourglass.workflow.authoring.earlier_events import with_earlier_events
 from hourglass.workflow.authoring.gate_checks import is_corrected
 from hourglass.workflow.authoring.gates import add_gates

@@ -10,16 +10,11 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.action_streams import (
     check_starts,
 )
-from hourglass.workflow.authoring.authored_phase import (
-    DecoratorKeywords,
-    Handler,
-    Phase,
-    PhaseKeywords,
-    ResultDecorator,
-)
+from hourglass.workflow.authoring.authored_phase import Handler, Phase
 from hourglass.workflow.authoring.branches import BranchPhases
 from hourglass.workflow.authoring.compiling import compile_workflow
 from hourglass.workflow.authoring.continuous import ContinuousPhases
+from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, PhaseKeywords, ResultDecorator
 from hourglass.workflow.authoring.phase_graph import check_reducer
 from hourglass.workflow.authoring.start_rules import list_timings, list_untimed_rules
 from hourglass.workflow.authoring.tolerance_option import ToleranceOption, compile_tolerance

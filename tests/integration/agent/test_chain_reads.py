@@ -13,7 +13,7 @@ from support.pacing import skip_time
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from support.waiting import TIMEOUT_S
 
-from agent.conditions.condition import NEVER, ViewCalls
+from agent.conditions.view_conditions import NEVER, ViewCalls
 from agent.reading.chain_reads import ChainReads
 from agent.reading.read_limits import MAX_READS
 from agent.reading.read_point import ReadBlock, ReadPoint

@@ -30,11 +30,8 @@ from hourglass.localnet.project.funding import fund_workflow
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.schedules.creating import (
-    ScheduleCreator,
-    WorkflowStartRules,
-    parse_sponsored_limits,
-)
+from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
+from hourglass.operations.schedules.limit_options import parse_sponsored_limits
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import DAY_S

@@ -20,7 +20,7 @@ from support.providers.provider import Provider
 from support.providers.simulated import Node, blocking_node, simulate_provider
 
 from agent import node as agent_node
-from agent.conditions.event_search import WatchedChains
+from agent.conditions.remote_deliveries import WatchedChains
 from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.self_check.watch import run_self_checks

@@ -12,7 +12,8 @@ from eth_hash.auto import keccak
 from support import samples
 
 from agent.conditions.condition import ConditionMet, evaluate_condition
-from agent.conditions.event_search import SearchCache, WatchedChains
+from agent.conditions.event_search import SearchCache
+from agent.conditions.remote_deliveries import WatchedChains
 from agent.handlers import Handlers, Invocation
 from agent.performers.port import PerformerCall
 from agent.rules.checks import ChainSnapshot, Identity, Rejection

@@ -57,8 +57,8 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultCompare,
     TriggerConditionType,
     TriggerError,
-    describe_condition,
 )
+from hourglass.workflow.conditions.trigger_description import describe_condition
 from hourglass.workflow.conditions.trigger_encoding import MAX_CONDITION_BYTES, decode, encode, needs_code
 from hourglass.workflow.identifiers import Address, PhaseIndex
 

@@ -27,7 +27,7 @@ from hourglass import (
 from hourglass.errors import DefinitionError
 from hourglass.records.result_text import decode_for_display
 from hourglass.testing.handlers import context_for
-from hourglass.workflow.conditions.trigger_conditions import describe_condition
+from hourglass.workflow.conditions.trigger_description import describe_condition
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.review.definition_warnings import find_definition_warnings

@@ -30,9 +30,9 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.calls import name_obstacle
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
+from hourglass.extensions.schedules.contracts.start_rejections import name_obstacle
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import STOPPED_REASONS, absent_operators
 from hourglass.workflow.execution.watching import acts_on_alarms

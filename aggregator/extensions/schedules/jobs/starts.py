@@ -37,11 +37,6 @@ from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.port import Block
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.calls import (
-    TERMINAL_ERRORS,
-    format_unpaid_starts,
-    name_obstacle,
-)
 from hourglass.extensions.schedules.contracts.listing import rank_schedules
 from hourglass.extensions.schedules.contracts.long_events import describe_long_events
 from hourglass.extensions.schedules.contracts.overviews import share_balances
@@ -57,6 +52,11 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.skips import (
     check_upstream,
+)
+from hourglass.extensions.schedules.contracts.start_rejections import (
+    TERMINAL_ERRORS,
+    format_unpaid_starts,
+    name_obstacle,
 )
 from hourglass.extensions.schedules.contracts.status import (
     RECREATE_ADVICE,

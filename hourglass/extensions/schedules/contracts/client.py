@@ -27,7 +27,7 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding
-from hourglass.extensions.schedules.contracts.calls import check_gas_price, decode_start_revert, decode_terms
+from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger_with_names
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules, decode_runs
 from hourglass.extensions.schedules.contracts.listing import (
@@ -55,6 +55,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.extensions.schedules.contracts.sponsors import Sponsors, supports_sponsors
+from hourglass.extensions.schedules.contracts.start_rejections import check_gas_price, decode_start_revert
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition

@@ -14,10 +14,10 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import latest_table_info
 from hourglass.extensions.schedules.contracts.budget import Funding
-from hourglass.extensions.schedules.contracts.calls import decode_start_revert
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, StartRejection
+from hourglass.extensions.schedules.contracts.start_rejections import decode_start_revert
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp

@@ -7,7 +7,6 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
-from hourglass.extensions.schedules.contracts.calls import TERMINAL_ERRORS, check_gas_price
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.overviews import apply_sponsor
@@ -17,6 +16,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
+from hourglass.extensions.schedules.contracts.start_rejections import TERMINAL_ERRORS, check_gas_price
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.at_cost.executions import Executions
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI, MemoryChain

@@ -8,9 +8,9 @@ suppresses all findings on a line, and `# hourglass: ignore[clock]` suppresses o
 import ast
 import inspect
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from types import FunctionType, ModuleType
+from types import FunctionType
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase, event_filters_of
@@ -25,6 +25,7 @@ from hourglass.workflow.reducers.fields import leaf_reducers
 from hourglass.workflow.review.code_review.address_keys import find_mixed_address_lookups
 from hourglass.workflow.review.code_review.call_sources import CallSources, KnownFunctions, find_unused_calls
 from hourglass.workflow.review.code_review.contract_uses import Violation, find_contract_misuse
+from hourglass.workflow.review.code_review.dispatch import find_dispatched_functions
 from hourglass.workflow.review.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
 from hourglass.workflow.review.code_review.names import FUNCTIONS, NameResolver, ResolvedName
 from hourglass.workflow.review.code_review.rules import (
@@ -469,54 +470,3 @@ def _known_text(node: ast.expr, names: NameResolver) -> str:
         case ast.FormattedValue(value=value):
             return _known_text(value, names)
     return text if isinstance(text := names.resolve_constant(node), str) else UNKNOWN_TEXT
-
-
-def find_dispatched_functions(names: NameResolver) -> Iterator[tuple[FunctionType, bool]]:
-    """Yield each function that the code may select, and True if nothing in the code narrows the choice."""
-    for node in ast.walk(names.node):
-        match node:
-            case ast.Call(func=called, args=[]) if names.resolve(called).qualified_name == "builtins.globals":
-                yield from _select(names.function.__globals__, _find_key(node, names.parents))
-            case ast.Call(func=called, args=[owner, key, *_]) if (
-                names.resolve(called).qualified_name == "builtins.getattr"
-            ):
-                if isinstance(value := names.resolve(owner).value, ModuleType | type):
-                    yield from _select(vars(value), key)
-                elif ast.unparse(owner) == "sys.modules[__name__]":
-                    yield from _select(names.function.__globals__, key)
-            case ast.Name(ctx=ast.Load()):
-                # Other phases may use other entries of the table.
-                yield from ((entry, True) for entry in _functions_in(names.resolve_constant(node)))
-
-
-def _find_key(namespace: ast.AST, parents: Mapping[ast.AST, ast.AST]) -> ast.expr | None:
-    match parents.get(namespace):
-        case ast.Subscript(slice=key):
-            return key
-        case ast.Attribute(attr="get") as method:
-            call = parents.get(method)
-            return call.args[0] if isinstance(call, ast.Call) and call.args else None
-    return None
-
-
-def _select(namespace: Mapping[str, object], key: ast.expr | None) -> Iterator[tuple[FunctionType, bool]]:
-    prefix = _constant_prefix(key)
-    for name, value in namespace.items():
-        function = value.__func__ if isinstance(value, staticmethod | classmethod) else value
-        is_selected = name == prefix if isinstance(key, ast.Constant) else name.startswith(prefix)
-        if is_selected and isinstance(function, FunctionType):
-            yield function, not prefix
-
-
-def _constant_prefix(key: ast.expr | None) -> str:
-    match key:
-        case ast.Constant(value=str(text)):
-            return text
-        case ast.BinOp(left=first, op=ast.Add()) | ast.JoinedStr(values=[first, *_]):
-            return _constant_prefix(first)
-    return ""
-
-
-def _functions_in(table: object) -> list[FunctionType]:
-    entries = table.values() if isinstance(table, dict) else table if isinstance(table, list | tuple) else ()
-    return [entry for entry in entries if isinstance(entry, FunctionType)]

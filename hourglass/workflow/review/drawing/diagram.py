@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from hourglass.workflow.conditions.stored_waits import WaitForm, decode_whole_condition, wait_of
-from hourglass.workflow.conditions.trigger_conditions import describe_condition
+from hourglass.workflow.conditions.trigger_description import describe_condition
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS

@@ -21,11 +21,7 @@ from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
 from hourglass.errors import ChainError
 from hourglass.extensions.costs.executions import EVENT_START
-from hourglass.extensions.schedules.contracts.calls import (
-    build_create_call,
-    build_create_for_events_call,
-    name_obstacle,
-)
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
@@ -34,6 +30,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.sponsors import SPONSORSHIP_TTL_S
+from hourglass.extensions.schedules.contracts.start_rejections import name_obstacle
 from hourglass.extensions.schedules.contracts.status import ScheduleStatus
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.localnet.development_chain import DevelopmentChain
