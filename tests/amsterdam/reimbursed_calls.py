@@ -14,7 +14,8 @@ from hourglass.chain.calls import CallContract, Receipt
 from hourglass.chain.encoding.calldata import batch_calldata
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees import gas_deposits
-from hourglass.chain.fees.pools import AbsenceReport, Pools, PoolTable, Recounts, StreamId
+from hourglass.chain.fees.pools import AbsenceReport, Pools, PoolTable
+from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.extensions.schedules.contracts.renewals import Renewals
 from hourglass.localnet.deployment import republish_operator_table
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ROUND_0, SET, build_phase_definition

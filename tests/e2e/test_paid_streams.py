@@ -22,13 +22,14 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import deploy_if_missing
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ConfigError
-from hourglass.extensions.fees.earlier.meter import Period, StreamId, StreamMeter, StreamRate
+from hourglass.extensions.fees.earlier.meter import Period, StreamMeter, StreamRate
 from hourglass.localnet.development_chain import PUBLISH_S
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import (

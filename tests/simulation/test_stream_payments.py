@@ -15,13 +15,13 @@ from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import SettlementWork
 from aggregator.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.chain.calls import CancelExecution
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.cli.app import app
 from hourglass.devtools.simulator import paid_streams
 from hourglass.devtools.simulator import simulate as simulation
 from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork, derive_account
 from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.simulate import run_scenario, simulate
-from hourglass.extensions.fees.earlier.meter import StreamId
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.fee_state import FeeState
 from hourglass.testing.fakes.chain.meter_rules import MeterCall

@@ -15,7 +15,8 @@ from aggregator.session_driver import SessionDependencies
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import Member
-from hourglass.chain.fees.pools import DAY_S, Pool, PoolTable, StreamId
+from hourglass.chain.fees.pools import DAY_S, Pool, PoolTable
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.vault_reader import VaultEvent
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain

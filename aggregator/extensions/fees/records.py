@@ -13,7 +13,7 @@ from pydantic import ConfigDict, TypeAdapter
 from aggregator.extensions.fees.absences import PayoutTally
 from aggregator.extensions.fees.record_store import MAX_RECORD_BYTES, RecordStore
 from aggregator.extensions.fees.stream_record import StreamRecord
-from hourglass.chain.fees.pools import StreamId
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
 

@@ -20,7 +20,7 @@ from aggregator.extensions.fees.vault_work import VaultItem, VaultWork
 from aggregator.session_driver import SendCall
 from aggregator.work.ticking_streams import TickingStreams
 from hourglass.chain.events.watcher import HeadAdvanced
-from hourglass.chain.fees.pools import Charge, StreamId
+from hourglass.chain.fees.recounts import Charge, StreamId
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import (

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from hourglass.chain.fees.pools import MAX_RECOUNT_TICKS, Charge, SignedTick
+from hourglass.chain.fees.recounts import MAX_RECOUNT_TICKS, Charge, SignedTick
 from hourglass.workflow.streams.alarms import MAX_BLIND_TICKS, decode_found
 from hourglass.workflow.streams.latest import RETAINED_TICKS, Latest, decode_stream_result
 from hourglass.workflow.streams.series import TickSchedule

@@ -13,7 +13,8 @@ from aggregator.extensions.fees.stream_record import Proof, StreamRecord
 from aggregator.session_driver import SessionDependencies
 from aggregator.signals import Signal
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.fees.pools import PoolTable, StreamId
+from hourglass.chain.fees.pools import PoolTable
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.loop_time import loop_time
 from hourglass.workflow.streams.latest import StreamValue
 from hourglass.workflow.streams.series import tick_schedule_of

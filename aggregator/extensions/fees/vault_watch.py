@@ -16,7 +16,8 @@ from hourglass.chain.block_time import first_block_since
 from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE
 from hourglass.chain.events.watcher import HeadAdvanced
-from hourglass.chain.fees.pools import DAY_S, HOUR_S, AbsenceReport, Pool, Pools, PoolTable, Recounts
+from hourglass.chain.fees.pools import DAY_S, HOUR_S, AbsenceReport, Pool, Pools, PoolTable
+from hourglass.chain.fees.recounts import Recounts
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultEvent, VaultReader, find_installed_vaults
 from hourglass.chain.port import Block

@@ -1,6 +1,4 @@
-"""The pools of an `AtCostVault`: what each operator table has earned, and the calls that pay it out.
-
-`Recounts` has the calls for executions that time out, are cancelled or lose ticks."""
+"""The pools of an `AtCostVault`: what each operator table has earned, and the calls that pay it out."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import astuple, dataclass
@@ -15,25 +13,19 @@ from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
-    Attempt,
-    ExecutionId,
     OperatorSetId,
-    PhaseIndex,
     ReferenceTimestamp,
 )
 
 DAY_S = 86_400
 HOUR_S = 3_600
-PAYOUT_DAYS, PUBLIC_DAYS = 7, 35
-"""The days from a pool's first earnings until an aggregator, and until anyone, may pay it."""
+PAYOUT_DAYS = 7
+"""The days from a pool's first earnings until an aggregator may pay it."""
+PUBLIC_DAYS = 35
+"""The days from a pool's first earnings until anyone may pay it."""
 PAGE_DEPTH = 6
 PAGE_SIZE = 1 << PAGE_DEPTH
 """The most operators that one transaction pays."""
-
-
-MAX_RECOUNT_TICKS = 8
-SignedTick = tuple[int, int, bytes, bytes]
-"""A tick, its round, its signed value and its certificate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +36,7 @@ class PoolTable:
     operator_set: int
     reference_timestamp: ReferenceTimestamp
     curve: int
+    """The contracts' `CurveType`."""
 
     @classmethod
     def of(cls, members: AnyTable) -> "PoolTable":
@@ -177,57 +170,3 @@ class Pools:
     def build_forfeit_call(self, report: AbsenceReport) -> CallContract:
         """Build a call that uses a report's withheld shares to pay the next fees."""
         return self.vault.build_call("forfeit", astuple(report))
-
-
-@dataclass(frozen=True, slots=True)
-class StreamId:
-    """Identifies one attempt of a stream phase."""
-
-    execution: ExecutionId
-    phase: PhaseIndex
-    attempt: Attempt
-
-
-@dataclass(frozen=True, slots=True)
-class Charge:
-    """The payer's charge for one attempt of a stream that has ended."""
-
-    ticks: int
-    due_ticks: int
-    """The most ticks that can be charged."""
-    tick_price: int
-    lower_until: int
-    """The time before which the charge can be lowered, or 0 if it can only be raised."""
-    earlier_ticks: int
-    """The ticks that were due before today. They do not count against today's budget."""
-    is_recounted: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Recounts:
-    """Reads and corrects the charges of one vault."""
-
-    vault: VaultAccess
-
-    async def charge(self, stream: StreamId) -> Charge:
-        """Return a stream's charge. Raises RevertedError with the error `StreamNotOver` while it ticks."""
-        return Charge(*await self.vault.read_one("chargeOf", astuple(stream)))
-
-    async def refund_due_at(self, execution: ExecutionId) -> int | None:
-        """Return the time from which the rest of an execution's lock can be refunded, or None if none is pending."""
-        return int(await self.vault.read_one("refundDueAt", execution)) or None
-
-    async def locked(self, execution: ExecutionId) -> int:
-        """Return the wei that an execution still has locked."""
-        return int((await self.vault.read_one("escrowOf", execution))[-1])
-
-    def build_recount_call(self, stream: StreamId, ticks: Sequence[SignedTick]) -> CallContract:
-        """Build a call that sets a stream's charge to the count that its ticks prove.
-
-        `ticks` holds the last certified tick, preceded by the ticks on both sides of each restart of the count.
-        """
-        return self.vault.build_call("recount", astuple(stream), list(ticks))
-
-    def build_refund_call(self, execution: ExecutionId) -> CallContract:
-        """Build a call that returns the rest of an execution's lock to its payer."""
-        return self.vault.build_call("refund", execution)

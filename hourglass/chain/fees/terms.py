@@ -10,9 +10,12 @@ from hourglass.workflow.streams.series import interval_of
 
 MARGIN_GAS = 200_000
 """The gas for which the aggregators are paid as a group, for each result and at the base fee."""
-LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
-"""`VaultStarts.RESULT_GAS` and `START_GAS`: the gas that a balance must cover for each phase, and for the start."""
+LOCKED_RESULT_GAS = 1_000_000
+"""`VaultStarts.RESULT_GAS`: the gas that a balance must cover for each phase."""
+LOCKED_START_GAS = 750_000
+"""`VaultStarts.START_GAS`: the gas that a balance must cover for the start."""
 AGGREGATORS_BPS = 1_500
+"""The aggregators' share of the fees, in basis points."""
 MAX_BUDGETS_PER_DAY = 3
 """The most that a day can cost an account, in daily budgets."""
 

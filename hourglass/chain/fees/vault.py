@@ -30,6 +30,7 @@ class Price:
     token: Address | None
     """The token's address, or None for ether."""
     amount: int
+    """The amount, in the token's smallest unit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +40,7 @@ class FeeSchedule:
     token: Address | None
     """The fee token's address, or None for ether."""
     workflow_fee: int
+    """The price of registering a workflow."""
     pricer: Address | None
     """An optional contract that prices executions instead of `phase_fee`."""
     phase_fee: int

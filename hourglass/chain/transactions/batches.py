@@ -21,6 +21,7 @@ The figure assumes that the verifier does not have to cache a new non-signer.
 """
 TRANSACTION_GAS = 21_000
 BYTE_GAS = 16
+"""Gas cost per byte of calldata."""
 FLOOR_GAS_PER_BYTE = 64
 """Minimum gas limit per byte of calldata, regardless of what the transaction executes (EIP-7976)."""
 CALL_GAS = 14_000

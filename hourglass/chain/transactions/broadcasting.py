@@ -44,6 +44,16 @@ UNAFFORDABLE_REASONS = (Reason.INSUFFICIENT_FUNDS, Reason.FEE_CAPPED, Reason.SPE
 log = Logger()
 
 
+def _plan_higher_fees(
+    tracked: TrackedNonce, gas: int, quote: FeeQuote, max_fee: int
+) -> TransactionPlan | None:
+    """Return the fees of a nonce's next transaction, or None if `max_fee` allows no replacement."""
+    if tracked.last_plan is None:
+        return plan_transaction(tracked.nonce, gas, quote, max_fee)
+    raise_fees = outbid_fees if tracked.is_outbid else bump_fees
+    return raise_fees(tracked.last_plan, gas, quote, max_fee)
+
+
 @dataclass(slots=True)
 class Broadcaster:
     """Broadcasts one account's transactions. Callers must hold the account's lock when sending."""
@@ -134,22 +144,16 @@ class Broadcaster:
             tracked.since = loop_time()
             await self._send(tracked, None, last.plan)
             return
+        await self._raise_fees(tracked, call, gas, quote)
+
+    async def _raise_fees(self, tracked: TrackedNonce, call: Call | None, gas: int, quote: FeeQuote) -> None:
+        """Replace the nonce's last transaction, or send its first. Raises ChainError if a limit prevents that."""
+        last = tracked.transactions[-1] if tracked.transactions else None
         is_urgent = tracked.nonce <= self.nonces.urgent_nonce(loop_time())
-        previous_plan = tracked.last_plan
         max_fee = self.spending.fee_cap_wei(is_urgent)
-        raise_fees = outbid_fees if tracked.is_outbid else bump_fees
-        fee_plan = (
-            raise_fees(previous_plan, gas, quote, max_fee)
-            if previous_plan
-            else plan_transaction(tracked.nonce, gas, quote, max_fee)
-        )
+        fee_plan = _plan_higher_fees(tracked, gas, quote, max_fee)
         if fee_plan is None:
-            tracked.since = loop_time()
-            if last is not None:
-                # Resend anyway: if another transaction has the same nonce, we cannot tell whether the mempool has ours.
-                # A private mempool never mines a reverting call, so only a cancellation can free the nonce.
-                must_cancel = self.nonces.is_private and call is None
-                await self._send(tracked, None if must_cancel else last.call, last.plan)
+            await self._resend_at_fee_cap(tracked, call, last)
             detail = f"The transaction's fee is already at the limit of {format_gwei(max_fee)}."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         if last is not None and call is not None and last.call == call and not call.is_single_use:
@@ -158,16 +162,24 @@ class Broadcaster:
         try:
             await self._replace(tracked, call, fee_plan, quote, is_urgent)
         except ChainError as error:
+            if call is None or error.reason not in UNAFFORDABLE_REASONS:
+                raise
             is_priced_out = last is not None and last.plan.max_fee_per_gas_wei < quote.base_fee_wei
-            is_blocking = self.nonces.is_blocking(tracked, loop_time())
-            if (
-                call is None
-                or error.reason not in UNAFFORDABLE_REASONS
-                or not (is_priced_out and is_blocking)
-            ):
+            if not (is_priced_out and self.nonces.is_blocking(tracked, loop_time())):
                 raise
             log.warning("a stuck call is abandoned", nonce=tracked.nonce, reason=error.reason.code)
             tracked.abandon(error)
+
+    async def _resend_at_fee_cap(
+        self, tracked: TrackedNonce, call: Call | None, last: SentTransaction | None
+    ) -> None:
+        """Resend at the same fees: if another transaction has the same nonce, the mempool may lack this one."""
+        tracked.since = loop_time()
+        if last is None:
+            return
+        # A private mempool never mines a reverting call, so only a cancellation can free the nonce.
+        must_cancel = self.nonces.is_private and call is None
+        await self._send(tracked, None if must_cancel else last.call, last.plan)
 
     def _abandon_if_never_included(self, tracked: TrackedNonce) -> None:
         """Abandon a call that passes simulation, but that builders reject. It would block all later nonces."""

@@ -35,6 +35,7 @@ GAS_ABOVE_CAP = "GasAboveCap"
 storage from the contract, so the call would succeed, and its sender would bear that gas.
 """
 ESTIMATE_TTL_S = 60.0
+"""Seconds for which a cached gas estimate is valid."""
 COLD_ACCESS_GAS = 50_000
 """Extra gas that the first call in a transaction needs for cold storage reads (EIP-2929). Measured at 32,000 to 34,000
 without a fee vault.
@@ -56,6 +57,7 @@ class GasEstimateCache:
     _latest: BoundedCache[CacheKey, tuple[float, int]] = field(
         default_factory=lambda: BoundedCache(MAX_CACHED_ESTIMATES)
     )
+    """The time and gas of the latest simulation for each cache key."""
 
     def lookup(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
         """Return the cached gas estimate of each call.

@@ -88,8 +88,10 @@ class TrackedNonce:
     The nonce's call is replaced only by a call with a matching key.
     """
     sent_at: float = float("-inf")
+    """The time at which a transaction was last sent with this nonce."""
     transactions: list[SentTransaction] = field(default_factory=list)
     waiters: int = 0
+    """Number of callers waiting for this nonce's outcome."""
     outcome: Outcome | None = None
     used_since: float | None = None
     """The time at which the chain first showed this nonce as used, although no receipt had been found."""
@@ -113,7 +115,8 @@ class TrackedNonce:
 
     def abandon(self, refusal: ChainError) -> None:
         """Give up the call, so that the nonce only has to be consumed."""
-        self.call, self.outcome = None, NonceAbandoned(refusal)
+        self.call = None
+        self.outcome = NonceAbandoned(refusal)
 
     def has_lost(self, call: Call) -> bool:
         """Return True if the call reverted on chain, or had to be cancelled in a private mempool.
@@ -175,6 +178,7 @@ class NonceTracker:
     is_private: bool = False
     """True if transactions go to a private mempool, which hides them and silently drops those that revert."""
     next_poll_at: float = field(default=0.0, init=False)
+    """The time of the next nonce check."""
     urgent_until: float = field(default=float("-inf"), init=False)
     """The time until which an urgent call counts as waiting, after pending transactions kept it from being sent."""
     recheck_sent_before: float = field(default=float("-inf"), init=False)

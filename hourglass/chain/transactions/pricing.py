@@ -17,10 +17,12 @@ MIN_BUMP_PERMILLE = 1_100
 """The smallest fee multiplier with which Ethereum nodes accept a replacement transaction, in thousandths. It applies to
 both the maximum fee and the priority fee.
 """
-LOWEST_REFUNDED_TIP_WEI, HIGHEST_REFUNDED_TIP_WEI = 10**8, 2 * 10**9
-"""Minimum and maximum priority fee that the contracts reimburse, in wei per gas.
+LOWEST_REFUNDED_TIP_WEI = 10**8
+"""Minimum priority fee that the contracts reimburse, in wei per gas."""
+HIGHEST_REFUNDED_TIP_WEI = 2 * 10**9
+"""Maximum priority fee that the contracts reimburse, in wei per gas.
 
-Within these bounds, the reimbursed fee depends on the base fee. See contracts/src/libraries/GasPrices.sol.
+Between the two bounds, the reimbursed fee depends on the base fee. See contracts/src/libraries/GasPrices.sol.
 """
 
 

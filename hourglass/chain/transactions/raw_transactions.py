@@ -48,6 +48,7 @@ class TransactionSubmitter:
     _receipt_reads: "CoalescedReads[TxHash, Receipt | None]" = field(
         default_factory=CoalescedReads, init=False
     )
+    """In-flight receipt reads, by transaction hash."""
 
     async def next_nonce(self, address: Address) -> int:
         """Return the account's next nonce, counting pending transactions."""

@@ -49,6 +49,7 @@ class SpendingLimits:
     """One account's spending limits and totals, tracked in memory."""
 
     max_fee_gwei: float = 500.0
+    """Upper limit on the fee per gas, in gwei."""
     urgent_max_fee_gwei: float = 0.0
     """A higher limit for urgent calls and the nonces that block them, or 0 for none."""
     budget: RollingBudget = field(default_factory=RollingBudget)
@@ -58,6 +59,7 @@ class SpendingLimits:
     gas_used: int = field(default=0, init=False)
     """Total gas of this process's mined transactions, including cancellations and reverted transactions."""
     spent_wei: int = field(default=0, init=False)
+    """Total cost of this process's mined transactions, in wei."""
     credited_wei: int = field(default=0, init=False)
     """Total ether that the fee vault credited to the account in this process's transactions, in wei."""
     shortfalls: Shortfalls = field(default_factory=Shortfalls, init=False)

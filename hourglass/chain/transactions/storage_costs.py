@@ -27,6 +27,7 @@ class StoragePrices:
     slot: int
     """Gas for writing to a previously empty storage slot."""
     code_byte: int
+    """Gas per byte of deployed contract code."""
 
     @property
     def is_metered_separately(self) -> bool:

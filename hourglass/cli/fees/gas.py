@@ -44,8 +44,10 @@ ChainOption = Annotated[
 ]
 DELIVERIES = "deliveries"
 """The TARGET argument that stands for a destination chain's RemoteDeliveries contract."""
-AGGREGATORS, ANYONE = "aggregators", "anyone"
-"""The values of `--relayer` that are not addresses."""
+AGGREGATORS = "aggregators"
+"""The value of `--relayer` that stands for the network's aggregators."""
+ANYONE = "anyone"
+"""The value of `--relayer` that lets the deposit pay any account."""
 
 
 @app.command()

@@ -1,6 +1,6 @@
 """Reads the ether that an author has put into contracts for a service, and estimates how long it lasts."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
@@ -39,33 +39,51 @@ async def read_vault_funds(
     installed: Sequence[Address] = (),
 ) -> AsyncIterator[ServiceFunds]:
     """Yield the ether in the source chain's vaults, schedules and renewal account. Raises ChainError."""
-    chain = window.chain
     chain_id = window.chain.chain_id
-    current = await window.view(MACHINE, chain.state_machine, "feeVault")
-    vaults = dict.fromkeys((current, *reversed(installed)))
-    sponsored = [each for each in schedules if each.sponsor is not None and each.is_active]
-    payers = {creator, *(each.schedule for each in schedules), *([renewal.address] if renewal else [])}
-    for vault in (vault for vault in vaults if vault not in (None, ZERO_ADDRESS)):
+    current = await window.view(MACHINE, window.chain.state_machine, "feeVault")
+    sponsored = [overview for overview in schedules if overview.sponsor is not None and overview.is_active]
+    payers = {creator, *(overview.schedule for overview in schedules)}
+    if renewal is not None:
+        payers.add(renewal.address)
+    for vault in dict.fromkeys((current, *reversed(installed))):
+        if vault in (None, ZERO_ADDRESS):
+            continue
         wei = await window.view(VAULT, vault, "creditOf", ZERO_ADDRESS, creator) or 0
         if vault == current and (wei or sponsored):
-            until = min((each.lasts_until for each in sponsored if each.lasts_until), default=None)
-            is_too_early = any(each.is_too_early for each in sponsored)
-            yield ServiceFunds(chain_id, "balance", vault, wei, True, until, is_too_early)
+            yield ServiceFunds(chain_id, "balance", vault, wei, True, *_shortest_runway(sponsored))
         elif wei:
             yield ServiceFunds(chain_id, "earlier vault", vault, wei, True)
-        escrows = [await window.view(VAULT, vault, "escrowOf", each) for each in executions]
-        own = (
-            amount
-            for payer, token, *_, amount in filter(None, escrows)
-            if payer in payers and token == ZERO_ADDRESS
-        )
-        if locked := sum(own):
+        if locked := await _read_locked(window, vault, executions, payers):
             yield ServiceFunds(chain_id, "locked", vault, locked)
-    for each in schedules:
-        is_spent = each.is_active and each.sponsor is None
-        if (wei := each.balance_wei + each.credit_wei) or is_spent:
-            runway = (each.lasts_until, each.is_too_early) if is_spent else Runway()
-            yield ServiceFunds(chain_id, "schedule deposit", each.schedule, wei, False, *runway)
+    for funds in _list_own_deposits(chain_id, schedules, renewal):
+        yield funds
+
+
+def _shortest_runway(sponsored: Sequence[ScheduleOverview]) -> Runway:
+    until = min((overview.lasts_until for overview in sponsored if overview.lasts_until), default=None)
+    return Runway(until, any(overview.is_too_early for overview in sponsored))
+
+
+async def _read_locked(
+    window: Window, vault: Address, executions: Sequence[ExecutionId], payers: Collection[Address]
+) -> int:
+    """Return the wei that these payers have locked in a vault for these executions."""
+    escrows = [await window.view(VAULT, vault, "escrowOf", execution) for execution in executions]
+    return sum(
+        amount
+        for payer, token, *_, amount in filter(None, escrows)
+        if payer in payers and token == ZERO_ADDRESS
+    )
+
+
+def _list_own_deposits(
+    chain_id: int, schedules: Sequence[ScheduleOverview], renewal: RenewalAccount | None
+) -> Iterator[ServiceFunds]:
+    for overview in schedules:
+        is_spent = overview.is_active and overview.sponsor is None
+        if (wei := overview.balance_wei + overview.credit_wei) or is_spent:
+            runway = Runway(overview.lasts_until, overview.is_too_early) if is_spent else Runway()
+            yield ServiceFunds(chain_id, "schedule deposit", overview.schedule, wei, False, *runway)
     if renewal is not None and renewal.balance_wei:
         yield ServiceFunds(chain_id, "renewal deposit", renewal.address, renewal.balance_wei, True)
 

@@ -227,49 +227,82 @@ class FeePlanner:
 
     async def _plan_balance(self, vault: AnyVault, closed: Sequence[OwnedAccount], is_current: bool) -> None:
         """Revoke what may spend the owner's balance and withdraw it, unless another service needs it."""
-        scope = self.scope
         payer = self.scope.payer
-        deliveries = payer.network.chain.deliveries and Address.parse(payer.network.chain.deliveries)
         spenders = await _find_spenders(vault, payer.address) if is_current else {}
         budget = await vault.budget(payer.address)
-        revoked = [account.address for account in closed if account.address in spenders]
-        users: list[WorkflowKey] = []
-        if is_current and (budget or deliveries in spenders):
-            users = list(scope.others)
-        elif budget:
-            # An execution keeps its vault, and takes more from the balance there if gas becomes expensive.
-            locks = [lock for lock in scope.locks if lock.vault == vault and lock.payer == payer.address]
-            running = {(lock.creator, lock.workflow) for lock in locks if lock.due_at is None}
-            users = [key for key in scope.others if key in running]
-        reason = scope.explain_need(users) if users else ""
-        unknown = [account for account in spenders if account not in (deliveries, *scope.initiators)]
-        if unknown and not reason:
-            reason = (
-                f"You allow {', '.join(map(str, unknown))} to spend it. To release it, run `hourglass fees allow 0 "
-                "--spender ADDRESS`."
-            )
-        # A sponsorship of the deliveries ends with the budget. Revoking it would count as the owner's own choice, and
-        # a service that is published later would get no deliveries.
-        if not reason and deliveries and spenders.get(deliveries) is False:
-            revoked.append(deliveries)
-        for spender in revoked:
-            text = f"Stop {spender} from spending the balance in the fee vault {vault.address}."
-            self._add(text, partial(payer.send, vault.build_allow_call(spender, 0)))
-        what = "the balance in the fee vault" if is_current else "the credit in a replaced fee vault"
+        users = self._list_users(vault, budget, spenders, is_current)
+        unknown = [
+            account for account in spenders if account not in (self._deliveries, *self.scope.initiators)
+        ]
+        reason = self._explain_need(users, unknown)
+        self._plan_revocations(vault, closed, spenders, is_kept=bool(reason))
         if is_current and isinstance(vault, AtCostVault):
-            # The last service also clears the parts of projects that were stopped in another way.
-            names = scope.closed_projects if reason else scope.registered
-            part = await Part.read(DeploymentSite(payer, payer), vault, names)
-            if reason:
-                self.plan.steps += await part.give_up([*map(scope.project_of, users), *([] for _ in unknown)])
-            elif part.own or budget:
-                text = f"Set the daily budget in the fee vault {vault.address} to 0, so that it pays for nothing."
-                self._add(text, partial(part.write, 0, 0))
+            await self._plan_budget(vault, budget, users, unknown)
+        what = "the balance in the fee vault" if is_current else "the credit in a replaced fee vault"
         if reason:
             kept = await self._price(vault.address, what, await _read_credit(vault, payer.address))
             self.plan.kept += [replace(money, reason=reason) for money in kept]
             return
         await self._plan_withdrawal(vault, payer.address, what)
+
+    @property
+    def _deliveries(self) -> Address | None:
+        address = self.scope.payer.network.chain.deliveries
+        return Address.parse(address) if address else None
+
+    def _list_users(
+        self, vault: AnyVault, budget: int, spenders: Mapping[Address, bool], is_current: bool
+    ) -> list[WorkflowKey]:
+        """Return the workflows that stay, and that the balance in this vault may pay for."""
+        scope = self.scope
+        if is_current and (budget or self._deliveries in spenders):
+            return list(scope.others)
+        if not budget:
+            return []
+        # An execution keeps its vault, and takes more from the balance there if gas becomes expensive.
+        locks = [lock for lock in scope.locks if lock.vault == vault and lock.payer == scope.payer.address]
+        running = {(lock.creator, lock.workflow) for lock in locks if lock.due_at is None}
+        return [key for key in scope.others if key in running]
+
+    def _explain_need(self, users: Sequence[WorkflowKey], unknown: Sequence[Address]) -> str:
+        """Return why a balance stays, or "" if nothing needs it."""
+        if users:
+            return self.scope.explain_need(users)
+        if not unknown:
+            return ""
+        return (
+            f"You allow {', '.join(map(str, unknown))} to spend it. To release it, run `hourglass fees allow 0 "
+            "--spender ADDRESS`."
+        )
+
+    def _plan_revocations(
+        self, vault: AnyVault, closed: Sequence[OwnedAccount], spenders: Mapping[Address, bool], is_kept: bool
+    ) -> None:
+        revoked = [account.address for account in closed if account.address in spenders]
+        deliveries = self._deliveries
+        # A sponsorship of the deliveries ends with the budget. Revoking it would count as the owner's own choice, and
+        # a service that is published later would get no deliveries.
+        if not is_kept and deliveries and spenders.get(deliveries) is False:
+            revoked.append(deliveries)
+        for spender in revoked:
+            text = f"Stop {spender} from spending the balance in the fee vault {vault.address}."
+            self._add(text, partial(self.scope.payer.send, vault.build_allow_call(spender, 0)))
+
+    async def _plan_budget(
+        self, vault: AtCostVault, budget: int, users: Sequence[WorkflowKey], unknown: Sequence[Address]
+    ) -> None:
+        """Give up the closed projects' parts of the budget, or the whole budget if nothing else needs it."""
+        scope = self.scope
+        site = DeploymentSite(scope.payer, scope.payer)
+        if users or unknown:
+            part = await Part.read(site, vault, scope.closed_projects)
+            self.plan.steps += await part.give_up([*map(scope.project_of, users), *([] for _ in unknown)])
+            return
+        # The last service also clears the parts of projects that were stopped in another way.
+        part = await Part.read(site, vault, scope.registered)
+        if part.own or budget:
+            text = f"Set the daily budget in the fee vault {vault.address} to 0, so that it pays for nothing."
+            self._add(text, partial(part.write, 0, 0))
 
     async def _plan_withdrawal(self, vault: FeeVault, account: Address, what: str) -> None:
         """Withdraw the credit of the owner, or of its insurance account."""

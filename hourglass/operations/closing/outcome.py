@@ -18,6 +18,7 @@ class Money:
     contract: Address
     """The contract's address."""
     description: str
+    """What the money is, such as "the gas deposit"."""
     amount: int
     """The amount in wei, or in the token's smallest unit. For pending money, the most that can return."""
     currency: Currency = ETHER
@@ -33,9 +34,11 @@ class Closing:
     """The outcome of closing workflows."""
 
     workflows: tuple[str, ...]
+    """The names of the workflows."""
     plan: tuple[tuple[int, str], ...]
     """The chain ID and the description of each planned step."""
     returned: tuple[Money, ...]
+    """The money that this run has returned to the account."""
     pending: tuple[Money, ...]
     """The money that a later run collects."""
     kept: tuple[Money, ...]

@@ -25,6 +25,7 @@ IN_USE_DAYS = 30
 """A workflow cannot be unregistered, so one without a schedule counts as a service this long after a start."""
 
 WorkflowKey = tuple[Address, str]
+"""A workflow's creator and name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,7 @@ class Scope:
 
     payer: Payer
     names: tuple[str, ...]
+    """The workflows to close."""
     registered: Mapping[str, RegisteredWorkflow]
     """The latest version of each of the account's workflows."""
     accounts: Sequence[OwnedAccount]

@@ -47,6 +47,7 @@ class DeclaredFeed:
     address: Address | None = None
     """None until the feed has been connected to a version."""
     connected_phase: ConnectedPhase | None = None
+    """The phase to which the feed was last connected."""
     is_stream: bool = False
 
     @property

@@ -74,6 +74,7 @@ class Covered:
     call_gas: int = 0
     """The gas limit of a forwarder's calls, or 0 for any other contract."""
     actions: ActionCosts | None = None
+    """The costs of a forwarder's actions."""
 
     @property
     def heartbeats_s(self) -> frozenset[int]:

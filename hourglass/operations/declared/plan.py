@@ -21,6 +21,7 @@ from hourglass.workflow.schedules.terms import Schedule
 
 Action = Callable[[], Awaitable[object]]
 RuleKey = tuple[str, StartRule]
+"""A workflow's name, and one of its triggers."""
 DailyLimits = dict[tuple[RuleKey, SpendingLimits], int]
 """The daily limit that was fitted to each trigger from its funding's limits."""
 
@@ -113,6 +114,7 @@ class Plan:
     repairs: list[Action] = field(default_factory=list)
     """Calls that precede the steps, and send a transaction only to finish a step that an earlier run began."""
     ending: set[Address] = field(default_factory=set)
+    """The schedules that the steps end."""
     successors: dict[Address, Address] = field(default_factory=dict)
     """The schedule that watches instead of each ended one whose payload was edited. Applying the steps fills it."""
     new_timings: dict[str, list[Schedule]] = field(default_factory=dict)

@@ -52,9 +52,11 @@ class Split:
 
     balance: Budget | None
     schedules: Budget | None
+    """The amounts of each schedule."""
     renewals: Budget | None
     gas: GasBudget | None
     sponsors_schedules: bool = False
+    """True if the balance pays for the executions."""
     sponsors_renewals: bool = False
 
 

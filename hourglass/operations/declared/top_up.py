@@ -11,9 +11,10 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
-from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, open_renewals
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.connected import find_workflow_feeds
+from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.needs import find_deliveries, read_needs
 from hourglass.operations.declared.split import destination_budget, find_shares, share_top_up
 from hourglass.operations.feeds.site import DeploymentSite
@@ -25,6 +26,7 @@ from hourglass.operations.schedules.owned import list_schedules
 from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
 
@@ -124,8 +126,6 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     """Return the existing accounts, each with its shares of the deposit and of the daily budget."""
     if (project := load_project(folder)).funding.deposit is None:
         return []
-    chain = payer.chain
-    owner = payer.address
     workflows = load_workflows(folder)
     definitions = [workflow.compile() for workflow in workflows]
     feeds = [
@@ -134,42 +134,60 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
         for feed in await find_workflow_feeds(payer, project, workflow, definition)
     ]
     needs = await read_needs(payer, workflows, definitions, feeds)
-    schedules = (
-        await _list_schedules(payer, [workflow.name for workflow in workflows]) if needs.schedules else []
-    )
+    names = [workflow.name for workflow in workflows]
+    schedules = await _list_schedules(payer, names) if needs.schedules else []
     own = [view for view in schedules if view.sponsor is None and not is_meant_for_sponsorship(view.limits)]
-    renewals = open_renewals(chain, payer.network.chain)
-    renewal = await renewals.account_of(owner) if renewals is not None and needs.renewals else None
+    renewals = open_renewals(payer.chain, payer.network.chain)
+    renewal = await renewals.account_of(payer.address) if renewals is not None and needs.renewals else None
     # Until the project is published again, its accounts stay as they were under a replaced vault.
     needs = replace(
         needs,
         can_sponsor_schedules=needs.can_sponsor_schedules and (not own or len(own) < len(schedules)),
         can_sponsor_renewals=renewal is None or renewal.sponsor is not None,
     )
-    deposit, budget = find_shares(project.funding, needs, chain.chain_id)
-    accounts: list[tuple[_Account, int, int]] = []
-    site = DeploymentSite(payer, payer)
-    names = await _find_published(payer, workflows)
+    deposit, budget = find_shares(project.funding, needs, payer.chain.chain_id)
+    published = await _find_published(payer, workflows)
     # The schedules divide one share.
     scale = max(1, len(own))
-    if deposit.balance:
-        shares = scale * deposit.balance, scale * budget.balance
-        if (vault := await AtCostVault.current(chain)) is not None:
-            accounts.append((await Part.read(site, vault, names), *shares))
-        elif (deliveries := find_deliveries(payer, definitions, feeds)) is not None:
-            earlier = await FeeVault.find_or_raise(chain)
-            credit = _DeliveryCredit(earlier, deliveries, await earlier.credit(None, owner))
-            accounts.append((credit, *shares))
-    for view in own:
-        if deposit.schedules and view.limits is not None:
-            schedule = _OwnDeposit(f"schedule {view.schedule}", view.schedule, view.limits, view.balance_wei)
-            accounts.append((schedule, deposit.schedules, budget.schedules))
-    if deposit.renewals and renewal is not None and renewal.limits.runs:
-        account = _OwnDeposit("renewal account", renewal.address, renewal.limits, renewal.balance_wei)
-        accounts.append((account, scale * deposit.renewals, 0))
-    if deposit.gas and (gas := await _find_gas_deposit(site, names)) is not None:
+    accounts: list[tuple[_Account, int, int]] = []
+    if deposit.balance and (balance := await _find_balance(payer, published, definitions, feeds)):
+        accounts.append((balance, scale * deposit.balance, scale * budget.balance))
+    if deposit.schedules:
+        accounts += [(account, deposit.schedules, budget.schedules) for account in _list_own_deposits(own)]
+    if deposit.renewals and (renewal_deposit := _find_renewal_deposit(renewal)):
+        accounts.append((renewal_deposit, scale * deposit.renewals, 0))
+    if deposit.gas and (gas := await _find_gas_deposit(DeploymentSite(payer, payer), published)):
         accounts.append((gas, scale * deposit.gas, scale * budget.gas))
     return accounts
+
+
+async def _find_balance(
+    payer: Payer,
+    workflows: Sequence[str],
+    definitions: Sequence[WorkflowDefinition],
+    feeds: Sequence[DeclaredFeed],
+) -> Part | _DeliveryCredit | None:
+    """Return the project's balance. In a vault without budgets, it exists only if there are results to deliver."""
+    if (vault := await AtCostVault.current(payer.chain)) is not None:
+        return await Part.read(DeploymentSite(payer, payer), vault, workflows)
+    if (deliveries := find_deliveries(payer, definitions, feeds)) is None:
+        return None
+    earlier = await FeeVault.find_or_raise(payer.chain)
+    return _DeliveryCredit(earlier, deliveries, await earlier.credit(None, payer.address))
+
+
+def _list_own_deposits(schedules: Sequence[ScheduleOverview]) -> list[_OwnDeposit]:
+    return [
+        _OwnDeposit(f"schedule {view.schedule}", view.schedule, view.limits, view.balance_wei)
+        for view in schedules
+        if view.limits is not None
+    ]
+
+
+def _find_renewal_deposit(renewal: RenewalAccount | None) -> _OwnDeposit | None:
+    if renewal is None or not renewal.limits.runs:
+        return None
+    return _OwnDeposit("renewal account", renewal.address, renewal.limits, renewal.balance_wei)
 
 
 async def _find_published(payer: Payer, workflows: Sequence[Workflow]) -> list[str]:
@@ -184,6 +202,7 @@ async def _find_gas_deposit(site: DeploymentSite, workflows: Sequence[str]) -> P
 
 
 async def _list_schedules(payer: Payer, names: Sequence[str]) -> list[ScheduleOverview]:
+    """Return the payer's active schedules of these workflows."""
     return [
         own
         for own in await list_schedules(await require_schedules(payer.chain, payer.network.chain))

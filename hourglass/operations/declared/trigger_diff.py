@@ -52,7 +52,9 @@ class Declared:
 
     trigger: TriggerKey
     schedule: Address | None
+    """The schedule that has its terms, if any."""
     created_at: int = 0
+    """The block in which that schedule was created."""
     is_unfinished: bool = False
     """True if that schedule is a successor whose setup was interrupted."""
     has_new_release: bool = False
@@ -171,7 +173,8 @@ class Inheritance:
 def inherit(old: ScheduleOverview, history: ScheduleHistory, timing: Schedule | None) -> Inheritance:
     """Return what a schedule passes on. `timing` has the successor's terms, and is None for events."""
     assert old.limits is not None
-    limits, settings = old.limits, [limits for _, limits in history.changes]
+    limits = old.limits
+    settings = [changed for _, changed in history.changes]
     chosen = history.chosen if is_held(limits) else limits
     is_default = is_meant_for_sponsorship(limits) or (
         bool(settings) and settings[0].per_day_wei == limits.per_day_wei

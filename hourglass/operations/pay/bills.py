@@ -5,7 +5,7 @@ from typing import Any
 
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.pools import Recounts, StreamId
+from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.chain.fees.terms import AGGREGATORS_BPS, Terms
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import Escrow

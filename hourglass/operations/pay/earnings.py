@@ -11,8 +11,10 @@ from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, OperatorSetId
 
-PAYOUT_GAS, OPERATOR_GAS = 130_000, 25_000
-"""About the gas of a payout, and of each operator in it."""
+PAYOUT_GAS = 130_000
+"""About the gas of a payout, without its operators."""
+OPERATOR_GAS = 25_000
+"""About the gas of each operator in a payout."""
 BPS = 10_000
 
 

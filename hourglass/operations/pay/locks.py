@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.pools import Recounts
+from hourglass.chain.fees.recounts import Recounts
 from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.timestamps import format_timestamp

@@ -28,8 +28,10 @@ from hourglass.workflow.encoding.calls import Contract, ContractFunction, chain_
 from hourglass.workflow.identifiers import Address, to_address
 from hourglass.workflow.review.code_review.names import FUNCTIONS, NOTHING
 
-TAKES_EVENT, TAKES_FUNCTION = ("on_event", "chain_event", "events"), ("call", "call_returns_true")
-"""The functions whose first two arguments are a contract and a signature."""
+TAKES_EVENT = ("on_event", "chain_event", "events")
+"""The functions whose first two arguments are a contract and an event's signature."""
+TAKES_FUNCTION = ("call", "call_returns_true")
+"""The functions whose first two arguments are a contract and a function's signature."""
 COMPREHENSIONS = ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp
 
 

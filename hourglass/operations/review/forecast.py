@@ -26,13 +26,16 @@ from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.series import interval_of, sends_calls
 
 ASSUMED_BASE_FEE_WEI = WEI_PER_GWEI // 2
+"""The base fee of forecasts without a network."""
 SPIKE_BASE_FEE_WEI = 100 * WEI_PER_GWEI
 """The base fee at which the advised budget still pays for one action."""
 ADVICE_MARGIN = 1.25
 """The advised budget's room for absent operators, longer results and a rising base fee."""
 RELAYER_SHARES = 2
-FIRST_ACTION_GAS, ABSENCE_GAS = 2 * AMSTERDAM.slot, non_signer_gas(AMSTERDAM.slot)
-"""The storage, after the Amsterdam fork, for a first action and for an operator's first absence under a table."""
+FIRST_ACTION_GAS = 2 * AMSTERDAM.slot
+"""The storage for a first action, after the Amsterdam fork."""
+ABSENCE_GAS = non_signer_gas(AMSTERDAM.slot)
+"""The storage for an operator's first absence under a table, after the Amsterdam fork."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +141,7 @@ class Forecast:
     advised_budget: int
     """A budget for a busy day at this gas price, and for an action at `SPIKE_BASE_FEE_WEI`."""
     least_balance: int
+    """The balance that the services' starts need."""
     spike_balance: int
     """`least_balance` at `SPIKE_BASE_FEE_WEI`."""
     reserve: int
@@ -148,6 +152,7 @@ class Forecast:
     feed_advised_budget: int = 0
     """The advised daily limit of the source chain's gas deposit, for its feeds and forwarders."""
     event_limits: tuple[int, ...] = ()
+    """The event schedules' own daily limits."""
     event_start: int = 0
     """The amount that a start counts against such a limit."""
     acts_only_on_events: bool = False

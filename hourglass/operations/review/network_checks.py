@@ -107,7 +107,9 @@ class PlannedRegistration:
     triggers: tuple[Address, ...]
     creator: Address | None
     deliveries: Address | None = None
+    """The address of the Deliveries contract, if one is needed."""
     confirmations: int = 0
+    """The network file's `chain.confirmations`."""
 
     async def review(self) -> RegistrationReview:
         """Check operator sets, approvers, timeouts and roles, and simulate the registration. Raises ChainError."""

@@ -227,7 +227,7 @@ async def test_an_unreachable_chain_is_reported_and_the_source_chain_is_still_cl
     assert f"No money remains on chain {CHAINS[0]}." in await said(author, *CLOSE)
     # The test's contract stands for one that `hourglass deploy` has put at its CREATE2 address.
     build = SimpleNamespace(create2_address=lambda *_: Address.parse(reports))
-    monkeypatch.setattr("hourglass.operations.closing.service.builds_of", lambda _: [build])
+    monkeypatch.setattr("hourglass.operations.closing.gas.builds_of", lambda _: [build])
     assert "No money remains" not in await said(author, *CLOSE, code=2)
     author.user.settings["chain"]["reports"] = reports
     author.user.settings["chains"] = [reachable]

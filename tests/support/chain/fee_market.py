@@ -23,10 +23,11 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
-from hourglass.extensions.fees.earlier.meter import StreamId, StreamMeter, StreamRate
+from hourglass.extensions.fees.earlier.meter import StreamMeter, StreamRate
 from hourglass.testing.chain_under_test import FIRST, KEYS, OPERATORS, TWO_PHASES, build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, Attempt, Round, Tick

@@ -34,7 +34,8 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import Call, CallContract, CancelExecution, ExecuteWorkflow, Receipt
 from hourglass.chain.events.watcher import HeadAdvanced
-from hourglass.chain.fees.pools import DAY_S, HOUR_S, Recounts, StreamId
+from hourglass.chain.fees.pools import DAY_S, HOUR_S
+from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultReader
 from hourglass.chain.port import Chain

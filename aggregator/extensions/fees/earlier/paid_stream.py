@@ -6,8 +6,9 @@ from dataclasses import dataclass, field
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.extensions.fees.late_signatures import LATE_S, RecentSignatures
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.port import PhaseView
-from hourglass.extensions.fees.earlier.meter import Period, SettledPart, StreamId, StreamRate
+from hourglass.extensions.fees.earlier.meter import Period, SettledPart, StreamRate
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.latest import FINAL_MARGIN_S, StreamValue

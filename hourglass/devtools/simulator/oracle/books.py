@@ -7,7 +7,8 @@ from typing import Any, NamedTuple
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.extensions.fees.earlier.meter import Period, StreamId
+from hourglass.chain.fees.recounts import StreamId
+from hourglass.extensions.fees.earlier.meter import Period
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock, PooledTransaction

@@ -8,10 +8,11 @@ from math import inf
 from typing import NamedTuple
 
 from hourglass.certificate.slots import Slot
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.devtools.simulator.oracle.books import Books
 from hourglass.devtools.simulator.oracle.values import stream_value_count, tick_interval_s
-from hourglass.extensions.fees.earlier.meter import Period, StreamId
+from hourglass.extensions.fees.earlier.meter import Period
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.workflow.identifiers import Address, ExecutionId

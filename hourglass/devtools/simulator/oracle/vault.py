@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.fees.pools import StreamId
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.devtools.simulator.oracle.money import (
     BASIS_POINTS,
     REACTION_S,

@@ -7,7 +7,8 @@ from typing import Any, NamedTuple
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.pools import PoolTable, StreamId
+from hourglass.chain.fees.pools import PoolTable
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, CONTRACT
 from hourglass.testing.fakes.chain.ledger import MinedBlock, PooledTransaction
 from hourglass.workflow.identifiers import Address, ExecutionId

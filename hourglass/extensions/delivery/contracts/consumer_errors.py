@@ -1,4 +1,4 @@
-"""Simulates a delivery, decodes the revert data if it fails, and decides whether a retry can succeed."""
+"""Decodes the revert data of a failed delivery or call into text, and decides whether a retry can succeed."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -56,6 +56,7 @@ PANICS = {
     0x32: "an index out of bounds",
     0x41: "too much memory was requested",
 }
+"""Solidity's panic codes."""
 EMPTY_REVERT_MESSAGE = "the call reverted without a reason, or ran out of gas"
 EMPTY_CALL_REVERT = "reverts without a reason, or needs a higher `gas_limit`"
 FALSE_TOKEN_RESULT = "returns false, so check the token's balance, allowance and restrictions"

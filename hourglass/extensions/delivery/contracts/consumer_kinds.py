@@ -56,6 +56,7 @@ RESULT_CONSUMER_VIEWS = {
     ConsumerKind.FIXED_CALL: ("target", "data"),  # An upkeep's forwarder has a target too.
     ConsumerKind.WORKFLOW_STARTER: ("nextWorkflow",),
 }
+"""For each kind of result consumer, the views that together identify it."""
 
 
 async def identify_consumer(chain: "EvmChain", address: Address) -> ConsumerKind | None:

@@ -16,8 +16,10 @@ if TYPE_CHECKING:
 
 COUNT_SLOT = 0x4C0FE64D2A4BE66D5B1B91B45209EF06CEB8EB01645E05A767E4E6568282C401
 """The storage slot of `WorkflowStateMachineStorage.executionCount`. The slot is the same in all releases."""
-COUNT_OFFSET, COUNT_BYTES = 4, 8
-"""The byte offset and the length of the execution counter within its 32-byte storage slot."""
+COUNT_OFFSET = 4
+"""The byte offset of the execution counter within its 32-byte storage slot."""
+COUNT_BYTES = 8
+"""The length of the execution counter."""
 
 
 async def read_execution_count(chain: "EvmChain", block: BlockNumber | None) -> int | None:

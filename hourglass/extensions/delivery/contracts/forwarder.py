@@ -30,8 +30,10 @@ RESULT_FORWARDER = "ResultForwarder"
 EARLIER_FORWARDERS = Build(STREAM_FORWARDER, "4362441f"), Build(RESULT_FORWARDER, "4362441f")
 IGNORING_FALSE = *EARLIER_FORWARDERS, Build(STREAM_FORWARDER, "e86bcb3c"), Build(RESULT_FORWARDER, "e86bcb3c")
 """The builds that count a token's call as made although it returned false."""
-SHARED, SEPARATE_NEEDS = 1 << 31, 1 << 30
-"""The flags in the `phaseIndex` of a `ResultForwarder` that several phases share. The lower bits select the phases."""
+SHARED = 1 << 31
+"""The flag in the `phaseIndex` of a `ResultForwarder` that several phases share."""
+SEPARATE_NEEDS = 1 << 30
+"""The flag by which those phases serve separate needs. The bits below it select the phases."""
 OVERHEAD_GAS = 400_000
 """An allowance for a forwarder's own checks, and the longest proof's calldata."""
 MARGIN_PERCENT = 10

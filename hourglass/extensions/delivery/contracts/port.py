@@ -54,6 +54,7 @@ class DeliveryArguments:
     """The execution's 1-based sequence number among all executions of the state machine."""
     result: bytes
     workflow_id: WorkflowId | None = field(default=None, compare=False)
+    """The execution's workflow ID, if it is known from events."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -95,6 +95,7 @@ class Offer:
     max_call_gas: int = 0
     """The most gas that the sponsor pays for one call to this contract."""
     deposits: Address = GAS_DEPOSITS
+    """The `GasDeposits` contract that holds the sponsor's deposit."""
     paid_at: int = 0
     """The start of the sponsor's current interval."""
     has_second_call: bool = False

@@ -47,6 +47,7 @@ class DeliverReport(DeliverResult):
     is_reimbursable = False
 
     execution_id: ExecutionId = field(default=ExecutionId(b""), compare=False)
+    """The execution whose result the report carries."""
 
 
 class ConsumerRegistration(NamedTuple):
@@ -69,6 +70,7 @@ class RemoteDeliveriesConfig:
 
     source_chain: ChainId
     reports: Address
+    """The address of the trusted `Reports` contract on the source chain."""
     verifier: Address
     operator_set: OperatorSetId
     threshold: BasisPoints

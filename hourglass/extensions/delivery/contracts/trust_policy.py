@@ -65,6 +65,7 @@ class PolicyState:
     current: bytes | None
     pending: bytes | None
     admitted_at: int
+    """The timestamp at which `pending` is admitted."""
 
     def obstacle_for(self, account: Address) -> str:
         """Return the reason why this account cannot propose a new definition, or an empty string."""

@@ -93,7 +93,8 @@ class Response:
             # The branch does not check its condition again, however long after the wait it runs.
             began = (await self._read_phase(execution_id, ended.phase_index)).started_block
             end = await self._find_completion(execution_id, ended.phase_index, began, started)
-            started, completed = began, started if end is None else end.block
+            completed = started if end is None else end.block
+            started = began
         return max(started, completed - CERTIFICATION_BLOCKS) if waits_for_condition(phase) else started
 
     async def _was_missed_by_alarm(self, number: BlockNumber) -> bool:

@@ -13,7 +13,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, WIDEST_RANGE, RangeSize, read_in_ranges
-from hourglass.chain.fees.pools import StreamId as StreamId
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Chain
 from hourglass.errors import RevertedError
@@ -130,6 +130,7 @@ class Period:
     first_tick: int
     last_tick: int
     ticks: int
+    """The number of ticks charged."""
     settler: Address
     absences: tuple[tuple[int, int], ...]
     """Pairs of an operator's table index and the number of ticks that it missed."""

@@ -6,11 +6,12 @@ from dataclasses import dataclass, replace
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import CallContract
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError
-from hourglass.extensions.fees.earlier.meter import Bill, SettledPart, StreamId, StreamMeter
+from hourglass.extensions.fees.earlier.meter import Bill, SettledPart, StreamMeter
 from hourglass.extensions.fees.earlier.shares import PER_SHARE_ERRORS, UNSETTLED, PhaseShares, Share
 from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.reasons import Reason

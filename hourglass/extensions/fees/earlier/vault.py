@@ -30,6 +30,7 @@ class RewardPool:
     reference_timestamp: ReferenceTimestamp
     amount: int
     paid: int
+    """The amount that has already been claimed."""
     signed_weight: StakeWeight
 
     def share_of(self, weight: int) -> int:

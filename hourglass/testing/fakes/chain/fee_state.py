@@ -8,8 +8,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.vault import FeeSchedule
-from hourglass.extensions.fees.earlier.meter import Bill, Period, SettledPart, StreamId, StreamRate
+from hourglass.extensions.fees.earlier.meter import Bill, Period, SettledPart, StreamRate
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     ZERO_ADDRESS,

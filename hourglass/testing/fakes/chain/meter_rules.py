@@ -6,7 +6,8 @@ from dataclasses import astuple, dataclass, replace
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.extensions.fees.earlier.meter import Bill, Period, SettledPart, StreamId, StreamRate
+from hourglass.chain.fees.recounts import StreamId
+from hourglass.extensions.fees.earlier.meter import Bill, Period, SettledPart, StreamRate
 from hourglass.testing.fakes.chain.fee_rules import require_admin
 from hourglass.testing.fakes.chain.fee_state import METER
 from hourglass.testing.fakes.chain.rules import revert_error

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from hourglass.extensions.fees.earlier.meter import Bill, Deposit, Meter, SettledPart, StreamId
+from hourglass.chain.fees.recounts import StreamId
+from hourglass.extensions.fees.earlier.meter import Bill, Deposit, Meter, SettledPart
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.fee_state import METER, FeeState
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId

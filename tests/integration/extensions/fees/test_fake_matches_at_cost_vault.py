@@ -22,7 +22,8 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Call, CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.pools import AbsenceReport, Pools, PoolTable, Recounts, StreamId
+from hourglass.chain.fees.pools import AbsenceReport, Pools, PoolTable
+from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultReader
 from hourglass.chain.transactions.account import Account

@@ -18,6 +18,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Call, CallContract, CancelExecution, ExecuteWorkflow
 from hourglass.chain.contracts.create2 import deploy_if_missing
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
@@ -29,7 +30,6 @@ from hourglass.extensions.fees.earlier.meter import (
     Meters,
     Period,
     SettledPart,
-    StreamId,
     StreamRate,
 )
 from hourglass.extensions.schedules.contracts.client import EvmSchedules

@@ -6,7 +6,8 @@ from typing import Any
 
 from hourglass.chain.calls import CallContract, CheckPhaseTimeout
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.pools import AbsenceReport, PoolTable, StreamId
+from hourglass.chain.fees.pools import AbsenceReport, PoolTable
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.terms import MARGIN_GAS, MAX_BUDGETS_PER_DAY, Terms
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.executions import Executions

@@ -4,7 +4,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.chain.calls import CheckPhaseTimeout
-from hourglass.chain.fees.pools import DAY_S, MAX_RECOUNT_TICKS, Charge, PoolTable, StreamId
+from hourglass.chain.fees.pools import DAY_S, PoolTable
+from hourglass.chain.fees.recounts import MAX_RECOUNT_TICKS, Charge, StreamId
 from hourglass.testing.fakes.chain.at_cost.balances import Balances, due_ticks
 from hourglass.testing.fakes.chain.at_cost.state import (
     AT_COST_VAULT,

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from hourglass.chain.fees.pools import Absence, PoolTable, StreamId
+from hourglass.chain.fees.pools import Absence, PoolTable
+from hourglass.chain.fees.recounts import StreamId
 from hourglass.chain.fees.terms import MAX_BUDGETS_PER_DAY, Terms, overdraft_left
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex
 

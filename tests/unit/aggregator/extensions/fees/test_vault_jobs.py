@@ -36,7 +36,8 @@ from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator
 from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, SubmitPhaseResult
-from hourglass.chain.fees.pools import DAY_S, HOUR_S, PAGE_SIZE, AbsenceReport, Pools, PoolTable, Recounts
+from hourglass.chain.fees.pools import DAY_S, HOUR_S, PAGE_SIZE, AbsenceReport, Pools, PoolTable
+from hourglass.chain.fees.recounts import Recounts
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultEvent
 from hourglass.errors import ChainError

@@ -17,7 +17,8 @@ from aggregator.extensions.fees.payout_rule import (
 from aggregator.extensions.fees.record_store import FolderStore
 from aggregator.extensions.fees.records import GROWING, FeeRecords, PoolRecord, stream_id_of
 from aggregator.extensions.fees.stream_record import Proof, StreamRecord
-from hourglass.chain.fees.pools import DAY_S, MAX_RECOUNT_TICKS, Absence, Charge, Pool
+from hourglass.chain.fees.pools import DAY_S, Absence, Pool
+from hourglass.chain.fees.recounts import MAX_RECOUNT_TICKS, Charge
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.streams.alarms import MAX_BLIND_TICKS, encode_last_tick
 from hourglass.workflow.streams.latest import Latest, StreamValue
