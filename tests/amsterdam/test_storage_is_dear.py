@@ -9,12 +9,14 @@ import pytest
 from e2e import test_devkit
 from support import commands
 from support.chain.backends import operator_registrations
+from support.guides.guard_figures import FALSE_ALARM, FLOOD, PAUSE, read_figure
 
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.measured_gas import NON_SIGNER, STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
 from hourglass.devtools.bench import gas as bench_gas
+from hourglass.devtools.bench import guard_gas
 from hourglass.devtools.bench.monthly_gas import measure_action_blocks
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
@@ -71,6 +73,20 @@ async def test_figures_for_gas_follow_the_fork(on_fork: Callable[[str], None], f
         assert expected == pytest.approx(measured[transaction], rel=0.1), transaction
     paid = rows["deliver, to a bare consumer, paid for"]["paid back"]
     assert 90 < int(paid.removesuffix(" %")) <= 100, "whoever delivers is paid what it spent, on either fork"
+
+
+@pytest.mark.parametrize("fork", ["osaka", "amsterdam"])
+@pytest.mark.soak
+async def test_the_manual_has_the_depeg_guards_measured_figures(
+    on_fork: Callable[[str], None], fork: str
+) -> None:
+    on_fork(fork)
+    is_after_fork = fork == "amsterdam"
+    documented = [read_figure(label, is_after_fork) for label in (FALSE_ALARM, PAUSE)]
+    assert [row["gas"] for row in await guard_gas.measure()] == pytest.approx(documented, rel=0.05)
+    (flood,) = await guard_gas.measure_flood()
+    # The gas of each result varies, which can move the last event across the limit.
+    assert flood["false alarms in a day"] == pytest.approx(read_figure(FLOOD, is_after_fork), abs=1)
 
 
 @pytest.mark.soak

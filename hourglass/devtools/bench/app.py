@@ -383,7 +383,8 @@ def gas(
     run on an AVS's own verifier, whose refreshes are listed separately. A refresh is also measured for 5, 25 and 100
     operators on both curves. The gas after the Amsterdam fork is calculated from the new storage. The keeper also runs
     on real nodes, which shows the blocks from a tick to its effect. The depeg guard's two rows add up the transactions
-    that real nodes send for a false alarm and for a pause, with fees.
+    that real nodes send for a false alarm and for a pause, with fees. A further table has the false alarms that
+    its daily limits pay for at 100 gwei.
 
     The last two tables show what each party has gained or paid after the month, under the fees of `hourglass avs init
     --networks mainnet`: at --gas-price, and at base fees from 0.05 to 100 gwei. Earnings that are still too
@@ -392,11 +393,14 @@ def gas(
     rows = _run_benchmark(
         "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
     )
+    floods = []
     refreshes = []
     months = []
     by_base_fee = []
     if contracts is None:
-        rows += _run_benchmark("Playing the depeg guard's events", _import_benchmark("guard_gas").measure())
+        guard = _import_benchmark("guard_gas")
+        rows += _run_benchmark("Playing the depeg guard's events", guard.measure())
+        floods = _run_benchmark("Spending the depeg guard's day on false alarms", guard.measure_flood())
         monthly = _import_benchmark("monthly_gas")
         price_wei = round(gas_price * 10**9)
         refreshes = _run_benchmark(
@@ -415,7 +419,7 @@ def gas(
     if output is Format.json:
         for month in months:
             month["by base fee"] = [row for row in by_base_fee if row["template"] == month["template"]]
-        print_rows(output, "Gas", rows + months + refreshes)
+        print_rows(output, "Gas", rows + months + refreshes + floods)
     else:
         print_rows(output, "Gas", rows)
         if months:
@@ -424,6 +428,7 @@ def gas(
                 {"template": balance["template"], **{name: month.pop(name, "") for name in ACTION_COLUMNS}}
                 for balance, month in zip(balances, months, strict=True)
             ]
+            print_rows(output, "A flood of events, by base fee in gwei", floods)
             print_rows(output, "Refreshing an AVS's own table", refreshes)
             print_rows(output, "Gas per month", months)
             print_rows(output, "One action", [row for row in actions if row["gas per action"]])

@@ -6,6 +6,7 @@ from statistics import fmean
 
 import pytest
 from support.chain.cached_reads import cache_yaml
+from support.guides.guard_figures import FALSE_ALARM, PAUSE, read_figure
 from support.projects.bench_keepers import KEEPER, ON_WEEKLY_TABLES, UNTIL_KEEPER, earlier_form
 from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
@@ -71,6 +72,8 @@ async def test_the_depeg_guard_stores_its_event_in_two_slots_and_no_skip() -> No
     # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
     assert false_alarm["gas"] <= 810_000 * 1.05
     assert false_alarm["gas"] < pause["gas"] <= 1_720_000 * 1.05
+    documented = [read_figure(label, is_after_fork=False) for label in (FALSE_ALARM, PAUSE)]
+    assert [false_alarm["gas"], pause["gas"]] == pytest.approx(documented, rel=0.1)
 
 
 @pytest.mark.processes
