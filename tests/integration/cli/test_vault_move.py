@@ -132,8 +132,8 @@ async def test_a_payer_that_publishes_while_the_switch_waits_misses_no_start(
     assert "not ready there: its balance is 0 ETH" in " ".join(
         (await author.user.run("status")).output.split()
     )
-    exposure = (await author.publish())["owner can take"]
-    assert (await switch.prepared(), exposure["balance"]) == ((ETHER, budget), str(3 * ETHER))
+    exposed = int((await author.publish())["owner can take"]["balance"])
+    assert (await switch.prepared(), exposed) == ((ETHER, budget), int(exposure["balance"]) + ETHER)
     for per_day in (0, budget):
         await author.user.run_json(
             "fees", "deposit", "0", "--per-day", str(per_day // ETHER), "--vault", str(switch.old)
