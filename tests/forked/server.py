@@ -70,7 +70,7 @@ def fill_caches() -> None:
 def make_keystores_cheap() -> None:
     """Lower scrypt's cost in new keystores, which would take more than a second to write and to open."""
     cost = import_module("hourglass.localnet.node_files").LIGHT_SCRYPT_N
-    for format, name in (("bn254", "write_keystore"), ("encryption", "write_ethereum_keystore")):
+    for format, name in (("bn254", "write_keystore"), ("ethereum", "write_ethereum_keystore")):
         module = import_module(f"hourglass.keystores.{format}")
         setattr(module, name, partial(getattr(module, name), scrypt_n=cost))
 
