@@ -8,7 +8,14 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.stake_tolerance import format_percent
 from hourglass.workflow.authoring.triggers import NonEmptyResult, NonZeroResult
-from hourglass.workflow.conditions.trigger_conditions import AllOf, AnyOf, Not, alarm_phase_of
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    AnyOf,
+    Condition,
+    Not,
+    alarm_phase_of,
+    assert_uncombined,
+)
 from hourglass.workflow.encoding.value_codecs import ValueType
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
@@ -19,11 +26,13 @@ from hourglass.workflow.streams.keyed.observations import KEYED
 from hourglass.workflow.streams.series import TickSchedule
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 
-WATCH_TIMEOUT, ACTION_TIMEOUT = "1d", "5m"
-"""The default timeouts of the stream, and of a phase that waits for its alarm.
+WATCH_TIMEOUT = "1d"
+"""The default timeout of a stream that watches for an alarm.
 
 A longer stream saves gas, but each start counts its whole deposit against the schedule's daily limit.
 """
+ACTION_TIMEOUT = "5m"
+"""The default timeout of a phase that waits for a stream's alarm."""
 MIN_TOLERANCE = Fraction(1, 3)
 """The share of all stake below which operators must be unable to forge or suppress an alarm."""
 
@@ -101,6 +110,8 @@ def _describe_weakness(phase: Phase[Any], reducer: Reducer[Any]) -> str | None:
 
 def phases_passed_to_found(when: object) -> Iterator[PhaseIndex]:
     """Yield the phases that a `when` option names with `found`."""
+    if not isinstance(when, Condition | NonEmptyResult):
+        return
     match when:
         case NonZeroResult() | NonEmptyResult():
             yield when.phase_index
@@ -112,4 +123,4 @@ def phases_passed_to_found(when: object) -> Iterator[PhaseIndex]:
             for child in conditions:
                 yield from phases_passed_to_found(child)
         case _:
-            pass
+            assert_uncombined(when)

@@ -97,9 +97,9 @@ def is_logged(leaf: Leaf) -> bool:
 
 def is_threshold(condition: Condition) -> TypeGuard[Threshold]:
     """Return True for a time or a block."""
+    if isinstance(condition, Threshold):
+        return True
     match condition:
-        case TimeThreshold() | BlockThreshold():
-            return True
         case (
             Always()
             | PriceThreshold()
@@ -123,9 +123,9 @@ def is_threshold(condition: Condition) -> TypeGuard[Threshold]:
 
 def is_result_test(condition: Condition) -> TypeGuard[ResultTest]:
     """Return True for a leaf that refers to an earlier phase."""
+    if isinstance(condition, ResultTest):
+        return True
     match condition:
-        case ResultCompare() | ResultDelivered() | HasResult():
-            return True
         case (
             Always()
             | PriceThreshold()
