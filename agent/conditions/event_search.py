@@ -137,6 +137,7 @@ class EventSearch:
     chain: Chain
     handlers: Handlers
     deliveries: Address | None
+    """The address of the `Deliveries` contract, or None if the agent's settings lack it."""
     cache: SearchCache
 
     async def find(self, condition: Condition, last: BlockNumber) -> FoundEvents:

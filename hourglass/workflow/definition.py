@@ -26,6 +26,7 @@ class FailurePolicy(IntEnum):
 
 
 NO_FALLBACK = PhaseIndex(0)
+"""The value of `fallback_phase` for a phase that has no fallback."""
 
 
 class TriggerMode(IntEnum):

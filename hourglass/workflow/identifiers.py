@@ -143,6 +143,7 @@ def _to_checksum_address(raw: bytes) -> str:
 
 
 ZERO_ADDRESS = Address(bytes(ADDRESS_BYTES))
+"""The zero address, which contracts use to mean "not set"."""
 
 
 def strip_chain_prefix(text: str) -> str:

@@ -44,12 +44,16 @@ HEADER_BYTES = 1 + TIME_BYTES + COUNT_BYTES
 MAX_ACTION_BYTES = 2_560
 """The maximum size of a value of `Workflow.watch`. It has room for a `performData` of 2,000 bytes."""
 MAX_SIGNED_TICK_BYTES = HEADER_BYTES + WORD_BYTES + MAX_ACTION_BYTES
-IDLE_ABI, ALARM_ABI = ("uint32",), ("uint32", "uint32", "bytes", "bytes", "bytes")
-"""The ABI types of the results of a stream with `until`: the certified count, or the alarm's tick, round, value,
-signers and signature.
+IDLE_ABI = ("uint32",)
+"""The ABI type of the result of a stream with `until` that found no alarm: the certified count.
 
-The state machine compares only results of one word, so a condition can distinguish the two. An alarm contains its
-tick's certificate so that an arbiter can tell who forged it: the tick's signers, or else the result's.
+The state machine compares only results of one word, so a condition can distinguish this result from an alarm.
+"""
+ALARM_ABI = ("uint32", "uint32", "bytes", "bytes", "bytes")
+"""The ABI types of an alarm: its tick, round, value, signers and signature.
+
+An alarm contains its tick's certificate so that an arbiter can tell who forged it: the tick's signers, or else the
+result's.
 """
 
 # Keyed streams

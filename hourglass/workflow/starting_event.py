@@ -45,6 +45,7 @@ class ResultEvent:
     """The log filter with which a schedule matches another workflow's results."""
 
     emitter: Address
+    """The state machine that emits the event."""
     topics: tuple[bytes, ...]
 
 

@@ -132,6 +132,7 @@ class CreatedSchedule:
     """A schedule that was created, or an identical schedule that already existed."""
 
     overview: ScheduleOverview
+    """The schedule's state afterwards."""
     is_new: bool
 
     @property
@@ -157,9 +158,11 @@ class ScheduleCreator:
 
     account: ScheduleAccount
     creator: Address
+    """The account that registered the workflow."""
     workflow: str
     limits: SpendingLimits
     deposit_wei: int
+    """The deposit of each schedule."""
     has_default_limit: bool = False
     """True if the user chose no daily limit, so that it may be fitted to the workflow."""
     is_declared: bool = False

@@ -29,6 +29,7 @@ class EndedSchedule:
     funds: Mapping[Address | None, int]
     """The withdrawn amounts by token. None is ether."""
     pending: Sequence[VaultLock]
+    """The locks that the schedule's executions still hold."""
     sponsoring_vault: FeeVault | None
     """The vault in which the owner's balance paid for the schedule, if it did."""
 

@@ -37,13 +37,17 @@ from hourglass.workflow.rules import Rules
 from hourglass.workflow.streams.actions import CALLS, calls_codec_of
 
 DEFAULT_FORWARDER = "Forwarder"
-EARLY_TIMEOUT, EARLY_ATTEMPTS = "1m", 3
-"""The defaults with `reads_at`. Operators that have restarted, or have signed an older call, cannot sign attempt 1."""
-LIST_GAS, OWED_LIST_GAS = 3_000_000, 6_000_000
-"""The default gas limits of a list of calls. Only used gas is charged, but an aggregator advances the whole limit, so a
-higher one is held back at a lower gas price. Owed calls can wait for that. 40 payouts take 5 million after the
-Amsterdam fork.
+EARLY_TIMEOUT = "1m"
+"""The default timeout with `reads_at`."""
+EARLY_ATTEMPTS = 3
+"""The default with `reads_at`. Operators that have restarted, or have signed an older call, cannot sign attempt 1."""
+LIST_GAS = 3_000_000
+"""The default gas limit of a list of calls.
+
+Only used gas is charged, but an aggregator advances the whole limit, so a higher one is held back at a lower gas price.
 """
+OWED_LIST_GAS = 6_000_000
+"""The same for owed calls, which can wait for that price. 40 payouts take 5 million after the Amsterdam fork."""
 
 
 class BranchPhases(ConditionalPhases):

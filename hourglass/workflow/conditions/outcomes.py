@@ -40,8 +40,10 @@ from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import FailurePolicy, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
 
-MIN_VALUE, NO_WORD = -MAX_VALUE - 1, MAX_VALUE + 1
-"""The lowest int256, and the value that stands for a result of another length, which satisfies no comparison."""
+MIN_VALUE = -MAX_VALUE - 1
+"""The lowest int256."""
+NO_WORD = MAX_VALUE + 1
+"""The value that stands for a result that is not one word, which satisfies no comparison."""
 VALUE = "value"
 
 

@@ -19,8 +19,10 @@ from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.limits import SKIPPED_RESULT
 
-WAIT_MARKER, WAIT_HEADER = b"\xffwait=", struct.Struct(">BIH")
-"""Starts a wait. Its form, its window and the length of its condition follow, and then the condition."""
+WAIT_MARKER = b"\xffwait="
+"""Starts a wait. `WAIT_HEADER` follows, and then the condition."""
+WAIT_HEADER = struct.Struct(">BIH")
+"""A wait's form, its window in seconds, and the length of its condition in bytes."""
 PRECEDES_EFFECT = 0x80
 """A flag in the byte of the form."""
 AFTER_WAIT_MARKER = b"\xffafter_wait="

@@ -65,8 +65,10 @@ class ConditionFacts:
     """The block's timestamp, in Unix seconds."""
     block_number: int
     approval_digest: Digest
+    """The digest that approvers sign for this phase attempt."""
     dependencies: tuple[PhaseIndex, ...]
     results: tuple[bytes, ...]
+    """Each dependency's result, in the order of `dependencies`."""
     present: tuple[bool, ...]
     """One flag per dependency, True if the dependency has a result."""
 

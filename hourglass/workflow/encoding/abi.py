@@ -63,7 +63,9 @@ class AbiType:
     is_dynamic: bool = False
     """True if the head holds only an offset to the value."""
     item: "AbiType | None" = None
+    """An array's item type, or None for any other type."""
     parts: "tuple[AbiType, ...]" = ()
+    """The component types of a tuple."""
     max_unsigned: int = -1
     """The largest value of this type if it is an unsigned integer type, and -1 otherwise."""
 
@@ -128,6 +130,7 @@ class _BudgetedData(bytes):
     """
 
     remaining_bytes: int
+    """The remaining read budget in bytes."""
 
     @classmethod
     def with_budget(cls, data: bytes, left: int) -> "_BudgetedData":

@@ -24,9 +24,13 @@ class Parameter:
     """The canonical type, such as `(uint256,address)[]`."""
     name: str = ""
     is_indexed: bool = False
+    """True for an indexed event parameter, which is stored in a topic."""
     components: "tuple[Parameter, ...]" = ()
+    """A tuple's members."""
     item: "Parameter | None" = None
+    """An array's item, or None for any other type."""
     length: int | None = None
+    """The length of a fixed-size array, or None for any other type."""
     depth: int = 0
     """The number of tuples and arrays that the type nests."""
     unknown: frozenset[str] = frozenset()

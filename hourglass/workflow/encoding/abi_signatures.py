@@ -269,7 +269,9 @@ class EventSignature:
 
 
 FunctionLike = AbiSource | FunctionSignature | Overloads
+"""A function in any form that `parse_function_signature` accepts."""
 EventLike = AbiSource | EventSignature
+"""An event in any form that `parse_event_signature` accepts."""
 
 
 def parse_function_signature(source: FunctionLike) -> FunctionSignature:

@@ -60,6 +60,7 @@ class TypeTable:
     """The user-defined types of one text. A scope is the name of a contract, or empty at file level."""
 
     bases: dict[str, list[str]] = field(default_factory=dict)
+    """The contracts from which each contract inherits."""
     lacks_imported_types: bool = False
     _types: dict[tuple[str, str], TypeName] = field(default_factory=dict)
     _resolved: dict[tuple[str, str], Parameter] = field(default_factory=dict)

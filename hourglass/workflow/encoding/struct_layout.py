@@ -40,6 +40,7 @@ class Layout:
     """The structure of a scalar, a list or a dataclass."""
 
     kind: type
+    """The Python class of decoded values."""
     abi: str
     item: "Layout | None" = None
     fields: "tuple[tuple[str, Layout], ...]" = ()

@@ -24,6 +24,7 @@ from hourglass.workflow.identifiers import Address, HasAddress
 INT_BITS = 256
 WORD_BYTES = 32
 MAX_ITEMS = 1_024
+"""The maximum number of items in a list value."""
 
 T = TypeVar("T")
 
@@ -43,6 +44,7 @@ class ValueType(Generic[T]):
     """
 
     python_type: type[T]
+    """The Python type, such as `int` or `list[int]`."""
     abi: str
     """The ABI type, or a description of the format, with which a contract decodes the bytes."""
     to_bytes: Callable[[T], bytes] = field(compare=False)
@@ -370,6 +372,7 @@ def _without_notes(annotation: object) -> object:
 
 
 def _declared_type(value: object) -> type:
+    """Return the type that a handler would declare for this value."""
     if isinstance(value, HasAddress):
         return Address
     if isinstance(value, ComparableBytes):

@@ -184,6 +184,7 @@ ExecutionEvent = (
     | WorkflowFailed
     | WorkflowCancelled
 )
+"""The events that change an execution's state."""
 
 PhaseEnd = PhaseCompleted | PhaseFailed | PhaseTimedOut | PhaseSkipped
 

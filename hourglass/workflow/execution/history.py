@@ -41,8 +41,10 @@ from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex,
 
 COMPRESSION_LEVEL = 1
 """The zlib compression level. Higher levels save almost no space."""
-WINDOW_BITS, MEMORY_LEVEL = 14, 7
-"""zlib parameters for a 16 kB window. Allocating a larger window would take longer than the compression itself."""
+WINDOW_BITS = 14
+"""Gives zlib a 16 kB window. Allocating a larger window would take longer than the compression itself."""
+MEMORY_LEVEL = 7
+"""The `memLevel` that gives zlib's hash table as many entries as that window has bytes."""
 UNPACKED_CACHE_SIZE = 8
 """The number of decompressed executions to cache. Consecutive lookups usually concern the same execution."""
 
@@ -176,6 +178,7 @@ class History:
     unread: dict[ExecutionId, dict[PhaseIndex, PhaseStarted]] = field(default_factory=dict)
     """The open phase attempts of executions whose start event has not been read yet."""
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
+    """The depth of reorgs that can be undone, in blocks."""
     _attempts_from_state: dict[PhaseStarted, BlockNumber] = field(default_factory=dict)
     """Open attempts that were read from contract state, with the blocks in which they started."""
     _changed: deque[tuple[BlockNumber, ExecutionId]] = field(default_factory=deque)

@@ -122,6 +122,7 @@ class PhaseState:
     """
     completed: PhaseCompleted | None = None
     trigger_data: bytes | None = None
+    """The data with which a trigger source activated the phase, or None if none has."""
     given_up: bool = False
     """True if the phase failed permanently and its dependents continue without its result."""
     fallback: PhaseIndex | None = None
@@ -129,6 +130,7 @@ class PhaseState:
 
 
 NOT_STARTED = PhaseState()
+"""The initial state of every phase."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -278,6 +278,7 @@ class ChainReader:
     failures: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
     """The errors of all failed chain reads, including errors that the handler caught."""
     open_chain: OpenChain = field(default=open_no_chain, repr=False, compare=False)
+    """Provides the readers that `on` returns."""
     _chain_id: int | None = field(default=None, repr=False)
     _is_earlier: bool = field(default=False, repr=False)
     _forwarders: tuple[Consumer, ...] = field(default=(), repr=False)

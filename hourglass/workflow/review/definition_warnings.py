@@ -84,6 +84,7 @@ class Severity(Enum):
     WARNING = "warning"
     """The workflow would run, but probably not as intended."""
     FINE = "fine"
+    """The check passed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ on every weekday.
 """
 FIRST_DAY = date(1970, 1, 1).toordinal()
 CRON_CACHE_SIZE = 64
+"""The number of cron expressions whose matching minutes are cached."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +108,7 @@ def _to_timestamp(day: int, minute: int) -> int:
 
 @lru_cache(CRON_CACHE_SIZE)
 def _matching_minutes(cron: Cron) -> tuple[int, ...]:
+    """Return the minutes of the day that match the cron expression."""
     return tuple(
         hour * 60 + minute
         for hour in range(24)

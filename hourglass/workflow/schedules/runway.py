@@ -15,8 +15,10 @@ SPARE_ACTIONS = 5
 MAX_FORECAST_DAYS = 3_650
 ROUTINE_TOLERANCE = 1.3
 """The factor by which a timer's payments may exceed their estimate, as after a small fall of the gas price."""
-SURGE_PAYMENTS, SURGE_FACTOR = 2, 3
-"""Spending surges if, beyond this many payments, its pace is this multiple of the day before."""
+SURGE_PAYMENTS = 2
+"""The number of payments that do not count towards a surge."""
+SURGE_FACTOR = 3
+"""Spending surges if, beyond those payments, its pace is this multiple of the day before."""
 
 
 class SpendingRate(NamedTuple):

@@ -21,7 +21,9 @@ MAX_DURATION_S = 2**32 - 1
 EVERY_DAY = 2**32 - 2
 EVERY_WEEKDAY = 2**7 - 1
 LAST_DAY = 1
+"""The day-of-month mask that means "the last day of the month"."""
 UNLIMITED_RUNS = 2**32 - 1
+"""The value of `runs` that the contract treats as unlimited."""
 
 
 class Overlap(IntEnum):

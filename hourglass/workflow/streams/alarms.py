@@ -21,8 +21,10 @@ ALARM_LIFETIME_S = 120
 """Seconds after its tick's window for which an alarm can end the stream, so that nobody can save it for later."""
 MAX_BLIND_TICKS = 2
 """The number of final ticks that an idle result may lack. With more, nobody was watching, and the phase fails."""
-FIRST_BACKOFF_S, DEFAULT_MAX_BACKOFF_S = 60, 3_600
-"""The first and, by default, the longest wait before an alarm that has not cleared ends another execution."""
+FIRST_BACKOFF_S = 60
+"""The first wait before an alarm that has not cleared ends another execution."""
+DEFAULT_MAX_BACKOFF_S = 3_600
+"""The longest such wait, unless the author sets `max_backoff`."""
 MAX_BACKLOG_ACTIONS = 7
 """The actions in a row before the wait grows, if batches of a backlog look like an action without effect.
 

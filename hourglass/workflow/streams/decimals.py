@@ -21,8 +21,10 @@ find a tolerance only after the markers that they know.
 """
 RAW_PREFIX = b"\xff"
 """Precedes the marker at the start of metadata that is the author's own. UTF-8 text never contains this byte."""
-MAX_DECIMALS, MAX_KEYED_DECIMALS = 57, 18
-"""The most decimals with which the value 1 fits in a feed."""
+MAX_DECIMALS = 57
+"""The most decimals with which the value 1 fits in a feed's `FEED_BITS`."""
+MAX_KEYED_DECIMALS = 18
+"""The most decimals with which the value 1 fits in a keyed feed's `KEYED_BITS`."""
 FEED_BITS = 192
 KEYED_BITS = 64
 _EXACT = Context(prec=MAX_PREC, Emin=MIN_EMIN, Emax=MAX_EMAX, clamp=0, traps=[])

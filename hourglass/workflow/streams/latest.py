@@ -25,10 +25,11 @@ LATEST_ABI = ("uint32", "uint32", "uint64", "bytes")
 """The ABI types of a stream's result: tick count, certified count, timestamp of the latest value, and that value."""
 
 MAX_STREAM_VALUE_BYTES = MAX_OBSERVATION_BYTES - HEADER_BYTES
-FINAL_MARGIN_S, FINAL_MARGIN_DIVISOR = 60, 4
-"""The length of the pause at the end of a stream. No tick is due during the pause, so the final result can be mined
-before the deadline. The pause is 60 seconds or a quarter of the stream's duration, whichever is shorter.
-"""
+"""The maximum size of one stream value, in bytes."""
+FINAL_MARGIN_S = 60
+"""The pause at the end of a stream, in which no tick is due, so that the final result is mined before the deadline."""
+FINAL_MARGIN_DIVISOR = 4
+"""A short stream's pause is at most its duration divided by this number."""
 MAX_VALUES_PER_S = 50
 """The maximum number of values per second that all streams of one workflow may produce together."""
 MAX_STREAM_PAYLOAD_BYTES = 4_000

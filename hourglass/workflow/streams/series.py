@@ -235,6 +235,7 @@ class ContinuousPlan:
     deliver_when: UpdateRule | None = None
     """The rule for updating a stream's feeds, or None."""
     format: StreamFormat = StreamFormat.PLAIN
+    """The format of a stream's signed values."""
     max_keys: int = 0
     """The number of keys that a keyed stream declares, or 0 if it declares none."""
     until: bool = False
@@ -246,6 +247,7 @@ class ContinuousPlan:
     depth: int = 0
     """The number of blocks by which a tick's reads precede its due time, or 0 if each operator reads its head."""
     sends_calls: bool = False
+    """True for a stream whose values are calls for a forwarder."""
 
 
 def encode_continuous_metadata(
@@ -416,9 +418,11 @@ class TickSchedule:
     keeps_latest: bool = False
     """True for a stream, which keeps only the latest value."""
     format: StreamFormat = StreamFormat.PLAIN
+    """The format of a stream's signed values."""
     until: bool = False
     """True for a stream that ends at an alarm."""
     sends_calls: bool = False
+    """True for a stream whose values are calls for a forwarder."""
 
     def __post_init__(self) -> None:
         if self.interval_s < 1:

@@ -43,12 +43,14 @@ SPARE_STARTS = 2
 GAS_SPIKE_FACTOR = 100
 """The default limit also covers the gas of one start at this multiple of the current price."""
 EVENT_LIMIT_STEP_WEI = 10**16
-EVENT_LIMIT_STEPS, AMSTERDAM_EVENT_LIMIT_STEPS = (9, 2), (31, 2)
-"""A sponsored event schedule's default daily limit before and after the fork, for one phase and for each further one.
+EVENT_LIMIT_STEPS = (9, 2)
+"""A sponsored event schedule's default daily limit in steps: for one phase, and for each further one.
 
 The first number pays for one `EVENT_START` at 100 gwei. A start also reads every phase, and begins those that have no
 dependencies. The limit counts only starts, which are a smaller part of an execution where storage is cheap.
 """
+AMSTERDAM_EVENT_LIMIT_STEPS = (31, 2)
+"""The same two numbers after the Amsterdam fork, which makes storage more expensive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +66,7 @@ class Funding:
     terms: Terms | None = None
     """Set if the vault charges gas at cost. `fee_wei` then includes a deposit for gas."""
     sponsor: PayerAccount | None = None
+    """The owner's account if it pays for the starts, and otherwise None."""
     obstacle: str = ""
     """The error with which the vault would reject a start from `sponsor`, or an empty string."""
     storage: StoragePrices = STANDARD_PRICES

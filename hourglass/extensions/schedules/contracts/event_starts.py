@@ -36,8 +36,10 @@ from hourglass.workflow.starting_event import (
 
 FRESH_S = 120
 """The age up to which an event starts without further reads. Nobody has dismissed it or run it by hand yet."""
-MIN_RECHECK_S, RECHECKS_PER_AGE = 60, 50
-"""A resume that has to wait is judged again after a minute, or after this fraction of its event's age."""
+MIN_RECHECK_S = 60
+"""The shortest time after which a resume that has to wait is judged again."""
+RECHECKS_PER_AGE = 50
+"""The wait is the event's age divided by this number, if that is longer."""
 SERVED = StartRejection(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
 PENDING = replace(SERVED, may_restart=True)
 DISMISSED = StartRejection(Reason.EXECUTION_CANCELLED, "Its author has given the event up.", is_over=True)

@@ -58,8 +58,10 @@ PAYLOAD_TOO_LARGE = "PayloadTooLarge("
 CACHE_SIZE = 10_000
 REREAD_SPAN = BlockSpan(16, 4)
 """The latest blocks that the next scan requests again. A lagging node behind the URL may have omitted their logs."""
-REUSE_S, REUSE_BLOCKS = MAX_GUARDED_RESULT_AGE_S // 3, 128
-"""When a scan requests all blocks again: before an omitted log expires, or leaves the 256 blocks of the overlap."""
+REUSE_S = MAX_GUARDED_RESULT_AGE_S // 3
+"""The chain time after which a scan requests all blocks again, so that it finds an omitted log before that expires."""
+REUSE_BLOCKS = 128
+"""The same period in blocks, so that the scan finds the log before it leaves the 256 blocks of the overlap."""
 
 TriggerLogs = list[tuple[ChainLog, tuple[bytes, ...]]]
 """Logs that trigger a schedule, each with the topics that the schedule's `start` function needs."""
@@ -343,6 +345,7 @@ class LogBasedSchedules(Schedules, ABC):
         return _Matches(logs, [each for each in known.long_events if first <= each.block < unread]), unread
 
     async def _topics_with_origin(self, result: ChainLog) -> tuple[bytes, ...]:
+        """Return a result log's topics, extended with the result's workflow and phase."""
         cache_key = result.emitter, *result.topics
         known = self._results.get(cache_key) or (await add_origin_topics(self.chain, result)).topics
         if is_phase_result_log(known):

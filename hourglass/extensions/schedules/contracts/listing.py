@@ -30,6 +30,7 @@ Workflows of known creators are checked first. Workflows that have never been ch
 NEGATIVE_CACHE_SIZE = 10_000
 """Size of the caches of unregistered workflows and unreadable schedules."""
 RETRY_AFTER_POLLS = 100
+"""Number of polls after which an unreadable schedule is retried."""
 
 
 @dataclass(slots=True)
@@ -57,6 +58,7 @@ class ScheduleList:
     read_overviews: Callable[[Sequence[Address]], Awaitable[Sequence[ScheduleOverview]]]
     """Reads the state of schedules. Raises `ChainError` if the batch is too large for the RPC endpoint."""
     is_registered: Callable[[Address, str], Awaitable[bool]]
+    """Returns True if the account has registered a workflow with this name."""
     _tracked: dict[Address, ScheduleOverview] = field(default_factory=dict)
     _batch_size: int = PAGE_SIZE
     _registered: set[tuple[Address, str]] = field(default_factory=set)

@@ -17,8 +17,12 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber
 from hourglass.workflow.starting_event import MAX_DATA_BYTES, MAX_EVENT_AGE_S, is_phase_result_log
 
-MAX_RANGES, MAX_LOGS, MAX_LOG_BYTES = 16, 2_000, 4 * 2**20
-"""The block ranges, logs and bytes of data after which a search stops. Third parties may be able to emit the event."""
+MAX_RANGES = 16
+"""The number of block ranges after which a search stops."""
+MAX_LOGS = 2_000
+"""The number of logs after which a search stops. Third parties may be able to emit the event."""
+MAX_LOG_BYTES = 4 * 2**20
+"""The total size of the logs' data after which a search stops."""
 MAX_NAMED_TRANSACTIONS = 3
 
 

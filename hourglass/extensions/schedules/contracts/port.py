@@ -138,6 +138,7 @@ class ScheduleOverview:
     can_pay: bool = True
     """True if the funds cover a start at the current gas price."""
     is_registered: bool = True
+    """True if `creator` is known to have registered the schedule's workflow."""
     usage: Usage | None = field(default=None, compare=False)
     """The input of `lasts_until`, which is set once the schedule's funding has been read."""
     credit_wei: int = 0
@@ -249,6 +250,7 @@ class EventScan:
     occurrences: tuple[Occurrence, ...]
     """The occurrences, grouped by schedule and in chain order within each schedule."""
     first: BlockNumber = field(default=BlockNumber(0), compare=False)
+    """The first block that was read."""
     long_events: tuple[LongEvent, ...] = ()
     """The latest matching events that are too long to be occurrences, in the same order."""
 

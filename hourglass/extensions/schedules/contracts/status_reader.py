@@ -34,6 +34,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 RECENT_RUNS = 10
+"""Number of recent occurrences whose outcome is read."""
 
 
 @dataclass(frozen=True, slots=True)

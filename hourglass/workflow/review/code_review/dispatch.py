@@ -26,6 +26,7 @@ def find_dispatched_functions(names: NameResolver) -> Iterator[tuple[FunctionTyp
 
 
 def _find_key(namespace: ast.AST, parents: Mapping[ast.AST, ast.AST]) -> ast.expr | None:
+    """Return the key in `namespace[key]` or `namespace.get(key)`."""
     match parents.get(namespace):
         case ast.Subscript(slice=key):
             return key

@@ -21,6 +21,7 @@ class ReturnedCall(NamedTuple):
     target: Address
     chain_id: int | None
     functions: tuple[FunctionSignature, ...]
+    """The overloads that the call may mean."""
 
 
 def find_returned_calls(handler: object, read: ReadSource) -> Iterator[ReturnedCall]:

@@ -51,6 +51,7 @@ from hourglass.workflow.streams.actions import ACTION
 
 IGNORE_COMMENT_PATTERN = re.compile(r"#\s*hourglass:\s*ignore(?:\[([\w, ]+)\])?")
 MAX_EXCERPT_LENGTH = 60
+"""The longest code excerpt in a finding, in characters."""
 LOGGING_METHODS = ("debug", "info", "warning", "error", "exception", "critical", "log")
 """Names of logging methods. Their arguments are not checked, because they cannot affect the result."""
 
@@ -213,6 +214,7 @@ class SourceCache:
     """The syntax tree of each file in which a function was looked up."""
     _lines: dict[str, list[str]] = field(default_factory=dict)
     _functions: dict[str, dict[tuple[int, str], ast.AST]] = field(default_factory=dict)
+    """Functions by file, line and name."""
 
     def find_function_node(self, function: FunctionType) -> ast.AST | None:
         """Return the function's AST node, or None if its source is missing or has changed."""

@@ -31,6 +31,7 @@ class DiagramNode:
     lines: tuple[str, ...]
     """The label's lines, starting with the phase type and operator set."""
     is_fallback: bool
+    """True if the phase is another phase's fallback."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +166,7 @@ def _is_safe_character(character: str) -> bool:
 
 
 def _escape_mermaid(text: str) -> str:
+    """Escape special characters as Mermaid entity codes."""
     return "".join(
         character if _is_safe_character(character) else f"#{ord(character)};" for character in text
     )

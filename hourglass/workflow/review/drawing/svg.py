@@ -136,6 +136,7 @@ def _wrap(text: str) -> list[str]:
 
 
 def _truncate(text: str, cells: int, ellipsis: str = ELLIPSIS) -> str:
+    """Truncate the text to `cells` character cells, ending with `ellipsis` if it was shortened."""
     if _display_width(text) <= cells:
         return text
     kept = ""

@@ -67,6 +67,7 @@ class KeyList:
     names: tuple[str, ...]
     ids: tuple[bytes, ...]
     positions: Mapping[bytes, int]
+    """The index of each ID."""
     encoded: bytes
     """The list's length in bytes as a uint32, then each key: its length and its UTF-8, or 0 and an ID."""
 

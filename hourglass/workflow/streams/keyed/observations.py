@@ -98,3 +98,4 @@ def _from_bytes(data: bytes) -> dict[str, int]:
 
 
 KEYED: ValueType[dict[str, int]] = ValueType(dict[str, int], "an int64 for each key", _to_bytes, _from_bytes)
+"""The codec for the result of a keyed stream's handler."""
