@@ -9,7 +9,7 @@ from importlib import resources
 from random import Random
 
 import pytest
-from support.cases.triggers import DEPENDENCIES, TriggerCases
+from support.cases.triggers import DEPENDENCIES, LEAF_TYPES, TriggerCases
 from support.chain.transactions import transact
 
 from hourglass.certificate.ecdsa import recover_signer
@@ -100,7 +100,7 @@ async def test_both_judge_every_condition_and_its_data_alike(contract: Contract)
     seen: Counter[tuple[int, bool | str]] = Counter()
 
     async def agree(number: int) -> None:
-        condition = cases.leaf(number % 9) if number % 2 else cases.condition()
+        condition = cases.leaf(LEAF_TYPES[number % len(LEAF_TYPES)]) if number % 2 else cases.condition()
         encoded, facts = encode(condition), cases.facts()
         data = cases.data(condition, facts)
         if number % 10 == 0:

@@ -27,7 +27,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TriggerConditionType,
     TriggerError,
 )
-from hourglass.workflow.conditions.trigger_encoding import encode, encode_log
+from hourglass.workflow.conditions.trigger_encoding import LEAVES, encode, encode_log
 from hourglass.workflow.conditions.trigger_rules import ConditionFacts
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, ChainId, Digest, PhaseIndex
@@ -42,6 +42,7 @@ DEPENDENCIES = (PhaseIndex(0), PhaseIndex(3), PhaseIndex(63))
 PREIMAGES = (b"", b"a", b"a longer text than one word of thirty-two bytes has room for")
 EMITTERS = (Address(b"\xe1" * 20), Address(b"\xe2" * 20))
 TOPICS = (keccak(b"Transfer(address,address,uint256)"), b"\0" * 31 + b"\x01", b"\xff" * WORD)
+LEAF_TYPES = tuple(LEAVES)
 NUMBERS = (0, 1, 5_000, 2**64 - 1)
 
 
@@ -70,7 +71,7 @@ class TriggerCases:
 
     def _tree(self, depth: int) -> Condition:
         if depth == 1:
-            return self.leaf(self.rng.randrange(9))
+            return self.leaf(self.rng.choice(LEAF_TYPES))
         width = self.rng.choice((1, 2, 2, 3, 5)) if depth < 4 else 2
         children = tuple(self._tree(self.rng.randint(1, depth - 1)) for _ in range(width))
         return self.rng.choice((AllOf(children), AnyOf(children), Not(children[0])))
@@ -100,8 +101,10 @@ class TriggerCases:
                 later = [pick((*TOPICS, bytes(WORD))) for _ in range(self.rng.randrange(4))]
                 event = ChainEvent(pick(EMITTERS), (TOPICS[0], *later))
                 return pick((event, event, self.delivery(), DynamicCondition()))
-            case _:
+            case TriggerConditionType.NONE:
                 return Always()
+            case unknown:
+                raise NotImplementedError(f"{unknown.name} has no generator: add a case.")
 
     def delivery(self) -> ResultDelivered:
         """Return a delivery condition for the source chain or a destination chain."""

@@ -8,6 +8,7 @@ from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
 from support.cases.triggers import (
+    LEAF_TYPES,
     MAX_INT256,
     MIN_INT256,
     SECRETS,
@@ -101,7 +102,7 @@ def test_any_data_gives_a_boolean_or_is_rejected_as_malformed(chance: Random) ->
 def test_not_is_the_opposite_and_all_and_any_are_logic(chance: Random) -> None:
     cases = TriggerCases(chance)
     facts = cases.facts()
-    conditions = [cases.leaf(chance.randrange(9)) for _ in range(3)]
+    conditions = [cases.leaf(chance.choice(LEAF_TYPES)) for _ in range(3)]
     datas = [cases.data(condition, facts) for condition in conditions]
     try:
         each = [judged(condition, data, facts) for condition, data in zip(conditions, datas, strict=True)]
