@@ -15,18 +15,20 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IWorkflowExecutions
-    function getExecution(bytes32 executionId) external view returns (ExecutionView memory view_) {
+    function getExecution(bytes32 executionId) external view returns (ExecutionView memory) {
         Execution storage execution = _execution(executionId);
-        view_.asOf = uint64(block.timestamp);
-        view_.executionId = executionId;
-        view_.workflowId = _workflowIdOf(execution);
-        view_.initiator = execution.initiator;
-        view_.status = execution.status;
-        view_.startedAt = execution.startedAt;
-        view_.deadline = _deadlineOf(_workflowOf(execution), execution);
-        view_.phaseCount = execution.phaseCount;
-        view_.resolvedMask = _resolvedOf(execution);
-        view_.payload = Payloads.read(_state(), execution);
+        return ExecutionView({
+            asOf: uint64(block.timestamp),
+            executionId: executionId,
+            workflowId: _workflowIdOf(execution),
+            initiator: execution.initiator,
+            status: execution.status,
+            startedAt: execution.startedAt,
+            deadline: _deadlineOf(_workflowOf(execution), execution),
+            phaseCount: execution.phaseCount,
+            resolvedMask: _resolvedOf(execution),
+            payload: Payloads.read(_state(), execution)
+        });
     }
 
     /// @inheritdoc IWorkflowExecutions
