@@ -45,6 +45,7 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import declare_functions, load_contract
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import load_avs
@@ -823,7 +824,9 @@ async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(
         launch.edit(slashing=slashing)
         assert waits(await launch.settle()) == [(31_337, "slasher")]
         kept = load_avs(launch.file)[1].of_chain(launch.source.chain_id).contracts
-        assert {role: Address.parse(getattr(kept, role)) for role in drill.contracts} == drill.contracts
+        # The gas deposits have no owner and cannot be upgraded, so their new build is deployed beside the old one.
+        expected = drill.contracts | {"gas_deposits": GAS_DEPOSITS}
+        assert {role: Address.parse(getattr(kept, role)) for role in drill.contracts} == expected
         assert yaml.safe_load((folder / "invitation.yaml").read_text()) == invitation
         judge, operator = load_network(folder / "network.yaml").judge, launch.address("operator-5")
         answer = await launch.command(*joining)
