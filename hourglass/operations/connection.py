@@ -9,6 +9,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.advice import RpcWrapper
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.backoff import Backoff
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.operations.payer import Payer
@@ -70,19 +71,20 @@ class Connection:
 
     async def poll_until(self, read: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `read` until it returns a value other than None, retrying transient RPC errors with backoff."""
-        delay_s = self.poll_interval_s
+        backoff = Backoff(2 * self.poll_interval_s, max(MAX_BACKOFF_S, self.poll_interval_s))
         while True:
             try:
                 value = await read()
             except ChainError as error:
                 if error.reason not in TRANSIENT_REASONS:
                     raise
-                if delay_s == self.poll_interval_s:
+                if not backoff.failures:
                     log.warning("client waits for the chain", reason=error.reason.code, detail=error.detail)
-                delay_s = min(2 * delay_s, max(MAX_BACKOFF_S, self.poll_interval_s))
+                delay_s = backoff.next_delay_s()
             else:
                 if value is not None:
                     return value
+                backoff.reset()
                 delay_s = self.poll_interval_s
             await asyncio.sleep(delay_s)
 

@@ -37,6 +37,7 @@ from hourglass.records.standings import (
     Participation,
     classify_attempts,
 )
+from hourglass.runtime.atomic_files import write_atomically
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 
@@ -104,11 +105,8 @@ async def score(
         judged = await _classify_participation(network, since, workflow, saved, with_bus=not from_)
     if record is not None:
         # Replace the file atomically, so that a failed write cannot destroy the existing history.
-        temp_file = record.with_name(record.name + ".new")
-        temp_file.write_bytes(
-            encode_record(merge_records(saved, *(judged_attempt.proven for judged_attempt in judged)))
-        )
-        temp_file.replace(record)
+        merged = merge_records(saved, *(judged_attempt.proven for judged_attempt in judged))
+        write_atomically(record, encode_record(merged))
     participations = [
         part
         for judged_attempt in judged
