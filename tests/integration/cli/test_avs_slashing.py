@@ -827,6 +827,8 @@ async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(
         # The gas deposits have no owner and cannot be upgraded, so their new build is deployed beside the old one.
         expected = drill.contracts | {"gas_deposits": GAS_DEPOSITS}
         assert {role: Address.parse(getattr(kept, role)) for role in drill.contracts} == expected
+        for chain in ("chain", "stake_chain"):
+            invitation[chain]["contracts"]["gas_deposits"] = str(GAS_DEPOSITS)
         assert yaml.safe_load((folder / "invitation.yaml").read_text()) == invitation
         judge, operator = load_network(folder / "network.yaml").judge, launch.address("operator-5")
         answer = await launch.command(*joining)
