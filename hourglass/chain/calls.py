@@ -41,8 +41,6 @@ class Promise:
     payer: Address | None = None
     """The account that could keep breaking the promise. None if the sender makes the call whatever it is repaid."""
     is_by_schedule: bool = False
-    includes_revert: bool = False
-    """True if a revert counts against the payer too, because the payer's own contract can cause it."""
 
     def find_underpayment(self, receipt: "Receipt") -> int | None:
         """Return the wei that a transaction repaid if that is too little, and otherwise None."""

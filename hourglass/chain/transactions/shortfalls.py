@@ -1,7 +1,10 @@
 """Records the mined calls that repaid less than a contract had promised, and stops serving whoever keeps causing that.
 
 No read before a transaction proves its repayment. A payer can change its terms first, and the fee vaults up to release
-0.9.0 let a consumer erase the repayment of its own delivery. Any consumer can make its delivery revert.
+0.9.0 let a consumer erase the repayment of its own delivery.
+
+No other party may be able to stop a payer's service. A payer's limit therefore depends on no other payer's losses, and
+a revert does not count, because anyone can cause one by delivering first.
 """
 
 from dataclasses import dataclass, field
@@ -17,8 +20,6 @@ from hourglass.workflow.identifiers import Address
 
 PAYER_PERCENT = 50
 """Percentage of the limit that one payer's shortfalls may reach. A single race between aggregators stays below it."""
-STRICT_PAYER_PERCENT = 1
-"""The same once all payers together have reached the limit, because anyone can create more payers."""
 
 log = Logger()
 
@@ -34,18 +35,15 @@ class Shortfalls:
 
     def record(self, call: Call, receipt: Receipt, nonce: int, limit_wei: int | None, is_new: bool) -> None:
         """Compare a mined call's repayment with its promise. `is_new` is False after a reorg."""
-        if (promise := call.promise) is None:
-            return
-        if not receipt.succeeded or receipt.reverted:
-            # A lost race reverts too, so a revert is neither logged nor counted as an underpayment.
-            if promise.includes_revert:
-                self._add_loss(promise.payer, nonce, receipt.cost_wei, limit_wei)
+        if (promise := call.promise) is None or not receipt.succeeded or receipt.reverted:
             return
         if (paid_wei := promise.find_underpayment(receipt)) is None:
             return
-        payer = promise.payer
+        now = loop_time()
         lost_wei = receipt.cost_wei - paid_wei
-        self._add_loss(payer, nonce, lost_wei, limit_wei)
+        if (payer := promise.payer) is not None:
+            self._by_payer.setdefault(payer, RollingBudget(limit_wei)).spend(nonce, lost_wei, now)
+            self._by_payer = {account: lost for account, lost in self._by_payer.items() if lost.used_wei(now)}
         if is_new:
             self.count += 1
             self.lost_wei += lost_wei
@@ -58,22 +56,13 @@ class Shortfalls:
                 paid_wei=paid_wei,
             )
 
-    def _add_loss(self, payer: Address | None, nonce: int, wei: int, limit_wei: int | None) -> None:
-        if payer is None:
-            return
-        now = loop_time()
-        self._by_payer.setdefault(payer, RollingBudget(limit_wei)).spend(nonce, wei, now)
-        self._by_payer = {account: lost for account, lost in self._by_payer.items() if lost.used_wei(now)}
-
     def require_credit(self, call: Call, limit_wei: int | None) -> None:
         """Raise ChainError(STRANGERS_CAPPED) if the call's payer has caused too many shortfalls in 24 hours."""
         payer = call.promise and call.promise.payer
         if limit_wei is None or payer is None or payer not in self._by_payer:
             return
-        now = loop_time()
-        total_wei = sum(lost.used_wei(now) for lost in self._by_payer.values())
-        allowed_wei = limit_wei * (PAYER_PERCENT if total_wei < limit_wei else STRICT_PAYER_PERCENT) // 100
-        if (lost_wei := self._by_payer[payer].used_wei(now)) > allowed_wei:
+        allowed_wei = limit_wei * PAYER_PERCENT // 100
+        if (lost_wei := self._by_payer[payer].used_wei(loop_time())) > allowed_wei:
             raise ChainError(
                 Reason.STRANGERS_CAPPED,
                 f"In the last 24 hours, {payer} has not repaid {format_units(lost_wei, ETHER_DECIMALS, 3)} ETH of the "

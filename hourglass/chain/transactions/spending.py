@@ -179,12 +179,7 @@ class SpendingLimits:
     def record_cost(self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt) -> None:
         """Add a mined transaction's cost to the budgets and totals."""
         call = transaction.call
-        is_reimbursed = (
-            call is not None
-            and receipt.succeeded
-            and (call.is_reimbursed_in_full or (call.is_paid_at_cost and receipt.is_reimbursed_at_cost))
-        )
-        lost_wei = 0 if tracked.cause is TransactionCause.CREATOR or is_reimbursed else receipt.net_cost_wei
+        lost_wei = 0 if tracked.cause is TransactionCause.CREATOR else _count_loss_wei(call, receipt)
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
         self.third_party_budget.spend(tracked.nonce, lost_wei, loop_time())
         if (sponsor := tracked.overdraft_account) is not None:
@@ -203,3 +198,22 @@ class SpendingLimits:
         losses = self._sponsor_losses
         losses.setdefault(sponsor, RollingBudget(self.third_party_budget.limit_wei)).spend(nonce, wei, now)
         self._sponsor_losses = {account: lost for account, lost in losses.items() if lost.used_wei(now) > 0}
+
+
+def _count_loss_wei(call: Call | None, receipt: Receipt) -> int:
+    """Return what a third party's transaction counts against its limit. Only the receipt proves a repayment."""
+    if call is None or not receipt.succeeded:
+        return receipt.net_cost_wei
+    if call.is_reimbursed_in_full:
+        return _count_unpaid_start_wei(receipt)
+    if call.is_paid_at_cost and receipt.is_reimbursed_at_cost:
+        return 0
+    return receipt.net_cost_wei
+
+
+def _count_unpaid_start_wei(receipt: Receipt) -> int:
+    """A schedule's owner can lower the gas price that it pays while a start is pending."""
+    if receipt.start_paid_wei is not None:
+        return max(0, receipt.cost_wei - receipt.start_paid_wei)
+    # A schedule does not log what it paid for an occurrence that it skipped.
+    return 0 if receipt.started_executions else receipt.net_cost_wei

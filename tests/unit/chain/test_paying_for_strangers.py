@@ -108,6 +108,8 @@ def test_reimbursed_start_is_free_and_a_reverted_start_is_charged() -> None:
             super()._include(sent)
             if sent.call == reverts:
                 self.blocks[-1][-1] = sent, replace(self.blocks[-1][-1][1], succeeded=False)
+            elif sent.call.data == b"paid":
+                self.blocks[-1][-1] = sent, replace(self.blocks[-1][-1][1], start_paid_wei=COST)
 
     schedule = Address(b"\x07" * 20)
     reverts = StartOccurrence(schedule, b"reverts")

@@ -4,12 +4,15 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import count
+from unittest.mock import Mock
 
 import pytest
 
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt
-from hourglass.chain.transactions.rolling_budget import DAY_S
+from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.chain.transactions.rolling_budget import DAY_S, RollingBudget
 from hourglass.chain.transactions.shortfalls import Shortfalls
+from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryCover
 from hourglass.extensions.delivery.contracts.reimbursement import (
@@ -92,30 +95,47 @@ def test_a_call_that_must_go_out_or_had_no_promise_is_never_held_back(call: Call
     run_simulated(main, 0)
 
 
-@pytest.mark.parametrize(("kind", "is_held"), [("delivery", True), ("report", True), ("action", False)])
-def test_deliveries_that_revert_count_against_their_payer(kind: str, is_held: bool) -> None:
-    """The third-party budget already bounds the reverts of feed updates and actions."""
-
+def test_other_payers_losses_do_not_lower_a_payers_limit() -> None:
     async def main() -> None:
-        account = Account()
-        call = BOUNDED[kind](PAYER)
-        receipt = Receipt(TxHash(bytes(32)), BlockNumber(1), False, COST_WEI, 1, ())
-        account.shortfalls.record(call, receipt, 0, LIMIT_WEI, is_new=True)
-        assert account.would_send(call)
-        account.shortfalls.record(call, receipt, 1, LIMIT_WEI, is_new=True)
-        assert (account.would_send(call), account.shortfalls.count) == (not is_held, 0)
-        assert account.would_send(BOUNDED[kind](HONEST))
+        account, deliver = Account(), BOUNDED["delivery"]
+        account.mine(deliver(HONEST), 0, LIMIT_WEI // 2)
+        for payer in OTHERS:
+            account.mine(deliver(payer), 0, LIMIT_WEI)
+        assert not any(account.would_send(deliver(payer)) for payer in OTHERS)
+        assert account.would_send(deliver(HONEST))
 
     run_simulated(main, 0)
 
 
-def test_once_all_payers_have_cost_the_limit_one_underpaid_call_stops_a_payer() -> None:
+@pytest.mark.parametrize("kind", BOUNDED)
+def test_races_that_a_third_party_wins_do_not_stop_a_payer(kind: str) -> None:
     async def main() -> None:
-        account, deliver = Account(), BOUNDED["delivery"]
-        account.mine(deliver(HONEST), 0, LIMIT_WEI // 100)
-        for payer in OTHERS:
-            account.mine(deliver(payer), 0)
-        assert not any(account.would_send(deliver(payer)) for payer in OTHERS)
-        assert account.would_send(deliver(HONEST))
+        account, call = Account(), BOUNDED[kind](PAYER)
+        reverted = Receipt(TxHash(bytes(32)), BlockNumber(1), False, COST_WEI, 1, ())
+        for nonce in range(10):
+            account.shortfalls.record(call, reverted, nonce, LIMIT_WEI, is_new=True)
+        assert (account.would_send(call), account.shortfalls.count) == (True, 0)
+
+    run_simulated(main, 0)
+
+
+@pytest.mark.parametrize("cause", [TransactionCause.PAYING_STRANGER, TransactionCause.CREATOR])
+@pytest.mark.parametrize(
+    ("paid_wei", "lost_wei"),
+    [(0, COST_WEI), (COST_WEI * 8 // 10, COST_WEI * 2 // 10), (COST_WEI + 1, 0), (None, COST_WEI)],
+    ids=["nothing", "most", "all", "a skipped occurrence"],
+)
+def test_what_fresh_schedules_of_third_parties_leave_unpaid_counts_against_one_limit(
+    cause: TransactionCause, paid_wei: int | None, lost_wei: int
+) -> None:
+    async def main() -> None:
+        spending = SpendingLimits(third_party_budget=RollingBudget(LIMIT_WEI))
+        receipt = Receipt(TxHash(bytes(32)), BlockNumber(1), True, COST_WEI, 1, (), start_paid_wei=paid_wei)
+        for nonce, schedule in enumerate(OTHERS):
+            tracked = Mock(cause=cause, nonce=nonce, overdraft_account=None, is_counted=False)
+            spending.record_cost(tracked, Mock(call=StartOccurrence(schedule, b"")), receipt)
+        assert spending.third_party_wei == (
+            0 if cause is TransactionCause.CREATOR else len(OTHERS) * lost_wei
+        )
 
     run_simulated(main, 0)

@@ -7,6 +7,7 @@ from functools import partial
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
@@ -55,9 +56,7 @@ class DeliveryPayments:
         Without `only_paid`, this applies only to a vault that charges gas at cost, because no fee there pays for it.
         """
         vault = await FeeVault.find(self.chain)
-        if vault is not None and vault.address not in self._at_cost:
-            self._at_cost[vault.address] = await AtCostVault.at(self.chain, vault.address)
-        at_cost = None if vault is None else self._at_cost[vault.address]
+        at_cost = None if vault is None else await self._open_at_cost(vault.address)
         if at_cost is None and not only_paid:
             return call
         if vault is None or (workflow := await self._find_workflow(arguments)) is None:
@@ -84,10 +83,35 @@ class DeliveryPayments:
         )
         if not only_paid and (
             await _margin_covers(vault, workflow, arguments, gas)
-            or await self._is_in_grace(vault.address, workflow.workflow_id)
+            or (
+                await self._is_in_grace(vault.address, workflow.workflow_id)
+                and await self._was_served_before_switch(workflow, call, arguments, price * gas)
+            )
         ):
             return replace(call, subsidy=detail)
         raise ChainError(Reason.DELIVERY_UNPAID, detail)
+
+    async def _was_served_before_switch(
+        self, workflow: RegisteredWorkflow, call: DeliverResult, arguments: DeliveryArguments, cost_wei: int
+    ) -> bool:
+        """Return False if the replaced vault charged gas at cost too, and would not have paid for this delivery.
+
+        A later execution does not count, because whoever pays for its start in the new vault has already moved.
+        """
+        vaults = await read_numbered_vaults(self.chain)
+        if len(vaults) < 2 or await self._open_at_cost(vaults[-2]) is None:
+            return True
+        replaced = FeeVault(self.chain, vaults[-2])
+        if await replaced.escrow(arguments.execution_id) is None:
+            return False
+        allowance = await replaced.allowance(workflow.creator, call.to)
+        return allowance is not None and allowance.available >= cost_wei
+
+    async def _open_at_cost(self, address: Address) -> AtCostVault | None:
+        """Return the vault at this address, or None if it is of an earlier kind."""
+        if address not in self._at_cost:
+            self._at_cost[address] = await AtCostVault.at(self.chain, address)
+        return self._at_cost[address]
 
     async def _read_overdraft(
         self,

@@ -93,7 +93,7 @@ class DeliverResult(CallContract):
     @property
     def promise(self) -> Promise | None:
         """The creator's repayment, if the sender depends on it."""
-        return None if self.cover is None else Promise(self.cover.payer, includes_revert=True)
+        return None if self.cover is None else Promise(self.cover.payer)
 
 
 class RefusalOutcome(Enum):

@@ -79,7 +79,7 @@ class ReimbursedReport(DeliverReport):
     @property
     def promise(self) -> Promise:
         """The gas deposit's repayment."""
-        return Promise(self.sponsor, includes_revert=True)
+        return Promise(self.sponsor)
 
 
 @dataclass(frozen=True, slots=True)

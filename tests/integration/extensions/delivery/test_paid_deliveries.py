@@ -126,6 +126,33 @@ async def test_relayer_that_requires_payment_waits_for_funding(scene: Scene) -> 
     assert isinstance(await choosy.prepare_delivery(arguments, THIRD_PARTY.address), DeliverResult)
 
 
+@pytest.mark.parametrize("was_paid", [True, False])
+async def test_a_move_between_at_cost_vaults_subsidizes_only_what_the_replaced_vault_would_have_paid(
+    scene: Scene, was_paid: bool
+) -> None:
+    default = replace(scene.deliveries, only_paid=None)
+    replaced = await AtCost.install(scene.world, RELEASE_0_8_0)
+    await replaced.fund(ETHER)
+    if was_paid:
+        await replaced.sponsor(scene.deliveries.address)
+    earlier = await scene.completed()
+    await (await AtCost.install(scene.world)).fund(ETHER)
+
+    async def is_subsidized(arguments: DeliveryArguments) -> bool:
+        try:
+            ready = await default.prepare_delivery(arguments, THIRD_PARTY.address)
+        except ChainError as error:
+            if error.reason is not Reason.DELIVERY_UNPAID:
+                raise
+            return False
+        assert isinstance(ready, DeliverResult)
+        assert ready.subsidy
+        return True
+
+    assert await is_subsidized(earlier) is was_paid
+    assert not await is_subsidized(await scene.completed())
+
+
 async def test_by_default_an_at_cost_vault_ends_unpaid_deliveries_after_a_grace_period(scene: Scene) -> None:
     default, arguments = replace(scene.deliveries, only_paid=None), await scene.completed()
 
