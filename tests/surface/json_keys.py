@@ -65,6 +65,16 @@ def _nested(key: str, keys: Keys) -> Keys:
     return frozenset({key, *(f"{key}.{inner}" for inner in keys)})
 
 
+def _field_keys(kind: Any, positional: list[Keys], named: dict[str, Keys]) -> Keys:
+    """Return the fields of a new dataclass instance, each with the keys of the dictionaries that it holds."""
+    names = [field.name for field in fields(kind)]
+    values = dict(zip(names, positional, strict=False)) | named
+    return _union(
+        _nested(FIELD + name, frozenset(key for key in values.get(name, NO_KEYS) if FIELD not in key))
+        for name in names
+    )
+
+
 def _plain_function(value: Any) -> Any:
     function = inspect.unwrap(getattr(value, "__func__", value)) if callable(value) else None
     return function if inspect.isfunction(function) and is_project_code(function) else None
@@ -138,7 +148,9 @@ class _Flow:
                 return self.keys(node.elt)
             case ast.Subscript(slice=ast.Constant(value=str(key))):
                 return _inside(key, self.keys(node.value))
-            case ast.Attribute() | ast.JoinedStr() | ast.Compare() | ast.DictComp():
+            case ast.Attribute():
+                return _inside(FIELD + node.attr, self.keys(node.value))
+            case ast.JoinedStr() | ast.Compare() | ast.DictComp():
                 _union(map(self.keys, ast.iter_child_nodes(node)))
                 return NO_KEYS
             case _:
@@ -232,7 +244,7 @@ class _Flow:
         if name == "asdict":
             return frozenset(key.replace(FIELD, "") for key in passed)
         if is_dataclass(target):
-            return frozenset(FIELD + field.name for field in fields(target))
+            return _field_keys(target, positional, named)
         if function := _plain_function(target):
             return self._enter(function, positional, named)
         if (
