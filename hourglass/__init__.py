@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from hourglass.exports import *  # noqa: F403
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 """The release version, also reported by the package metadata, `hourglass --version` and the metrics."""
 
 
