@@ -12,6 +12,7 @@ from hourglass.chain.fees.gas_deposits import (
     GAS_DEPOSITS_0_8,
     GAS_DEPOSITS_0_9,
 )
+from hourglass.errors import ConfigError
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.settings.usage_errors import invalid_config_error
@@ -31,6 +32,12 @@ from hourglass.workflow.streams.tick_depth import DEPTH_FEATURE, read_delay_s
 from hourglass.workflow.streams.update_rule_markers import RULES_FEATURE, details_marker
 
 RULE = "unchecked_aggregators"
+DEPOSIT_FEATURES = {
+    GAS_DEPOSITS: DEPOSITS_FEATURE,
+    GAS_DEPOSITS_0_9: DEPOSITS_0_9_FEATURE,
+    GAS_DEPOSITS_0_8: CALLS_FEATURE,
+}
+"""The feature that shows that an aggregator serves each `GasDeposits`, latest first. Calls came with 0.8.0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +66,23 @@ async def check_new_deposit(network: NetworkConfig) -> list[str]:
     return [finding.text for finding in await _check(network, [_Need(DEPOSITS_FEATURE, danger, True)])]
 
 
+async def check_existing_deposit(network: NetworkConfig, contract: Address, chain_id: int) -> list[str]:
+    """Return a warning for each aggregator that answers, and does not know the `GasDeposits` that has the terms."""
+    if (feature := DEPOSIT_FEATURES.get(contract)) is None:
+        return []
+    try:
+        statuses = await _fetch_statuses(network)
+    except ConfigError as error:
+        # An unreadable access token must not stop a publication that changes no deposit.
+        return [f"The aggregators could not be asked whether they serve the gas deposit. {error.detail}"]
+    return [
+        f"The aggregator {url} ignores the gas deposit on chain {chain_id}, because it runs an earlier release than "
+        f"the contract {contract}: ask its operator to upgrade."
+        for url, status in zip(network.aggregators, statuses, strict=True)
+        if status is not None and feature not in _features_of(status)
+    ]
+
+
 async def all_serve_new_deposit(network: NetworkConfig) -> bool:
     """Return True if the network file has aggregators, and each of them reports this release's `GasDeposits`."""
     statuses = await _fetch_statuses(network)
@@ -71,13 +95,11 @@ async def find_served_deposits(network: NetworkConfig) -> Address:
     If one of them is older than release 0.8.0, return this release's, which `check_new_deposit` rejects.
     """
     known = [_features_of(status) for status in await _fetch_statuses(network) if status is not None]
-    # Calls came with 0.8.0.
-    builds = (
-        (DEPOSITS_FEATURE, GAS_DEPOSITS),
-        (DEPOSITS_0_9_FEATURE, GAS_DEPOSITS_0_9),
-        (CALLS_FEATURE, GAS_DEPOSITS_0_8),
+    served = (
+        address
+        for address, feature in DEPOSIT_FEATURES.items()
+        if all(feature in features for features in known)
     )
-    served = (address for feature, address in builds if all(feature in features for features in known))
     return next(served, GAS_DEPOSITS)
 
 

@@ -16,12 +16,8 @@ from hourglass.chain.fees.gas_deposits import (
 )
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ChainError
-from hourglass.operations.gas_deposits import (
-    add_aggregators,
-    check_served,
-    send_terms,
-    send_to_deposits,
-)
+from hourglass.operations.aggregator_features import check_new_deposit
+from hourglass.operations.gas_deposits import add_aggregators, send_terms, send_to_deposits
 from hourglass.operations.gas_reserves import choose_reserve, read_pushed_keys, set_reserve
 from hourglass.operations.payer import ConnectSource, Payer
 from hourglass.operations.safe_mode import add_caveat, is_for_safe
@@ -36,9 +32,8 @@ async def move_gas_deposit(
     `known_keys` identify a project. If no other project has a part, they save a search of the logs.
     """
     in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    payer.progress.warn(
-        *await check_served(payer.network, GasDeposits(payer.chain, in_use.block), payer.address)
-    )
+    if not (await GasDeposits(payer.chain, in_use.block).account(payer.address)).has_terms:
+        payer.progress.warn(*await check_new_deposit(payer.network))
     unmoved_wei = {}
     if not in_use.is_current:
         await _copy_parts(payer, in_use, known_keys)

@@ -51,6 +51,14 @@ class PayableGas:
     max_gas_price_wei: int
 
 
+@dataclass(frozen=True, slots=True)
+class Lock:
+    """The ether that a start has set aside for its execution, in wei."""
+
+    at_start: int
+    left: int
+
+
 @dataclass(slots=True)
 class AtCostVault(FeeVault):
     """A client for one deployed `AtCostVault`. It has no claims: see `pools.py`."""
@@ -85,13 +93,18 @@ class AtCostVault(FeeVault):
 
     async def locked(self, account: Address, first: BlockNumber) -> int:
         """Return what is still locked for the executions that the account has paid for from block `first` on."""
+        return sum(lock.left for lock in await self.locks(account, first))
+
+    async def locks(self, account: Address, first: BlockNumber) -> list[Lock]:
+        """Return the locks that still hold ether, of the executions that the account has paid for since `first`."""
         last = (await self.chain.head()).number
-        held = {event["executionId"] async for event in self.events("Locked", first, last, None, account)}
+        starts = self.events("Locked", first, last, None, account)
+        held = {event["executionId"]: event["amount"] async for event in starts}
         if held:
-            returned = self.events("EscrowReturned", first, last, None, account)
-            held -= {event["executionId"] async for event in returned}
-        escrows = [await self.escrow(execution) for execution in held]
-        return sum(escrow.amount for escrow in escrows if escrow is not None)
+            async for event in self.events("EscrowReturned", first, last, None, account):
+                held.pop(event["executionId"], None)
+        escrows = [(amount, await self.escrow(execution)) for execution, amount in held.items()]
+        return [Lock(amount, escrow.amount) for amount, escrow in escrows if escrow and escrow.amount]
 
     async def sponsored(self, account: Address, first: BlockNumber) -> list[Address]:
         """Return the contracts that the account began to sponsor from block `first` on, and still sponsors."""

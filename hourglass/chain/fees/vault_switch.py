@@ -7,14 +7,17 @@ Nothing records that a move is done, because any later command can undo that. Th
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from hourglass.chain.fees.terms import MAX_BUDGETS_PER_DAY
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, MAX_BUDGETS_PER_DAY
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.workflow.identifiers import Address, format_addresses
 
 SPONSORED = 2**96
 """Stands for a sponsorship among daily limits. It exceeds any allowance, because only the budget limits it."""
 START_MARGIN = 2
 """A balance that admits no start is raised to this multiple of the starts' locks, because gas prices change."""
+LEAST_PAYING_WEI = LOCKED_RESULT_GAS * LOWEST_REFUNDED_TIP_WEI
+"""A smaller balance admits no start at any base fee. It counts as withdrawn, because anyone can add to a balance."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +39,7 @@ class Standing:
     @property
     def is_paying(self) -> bool:
         """False if the account has stopped its payments, whether by its limits or by withdrawing."""
-        return bool(self.per_day and self.balance)
+        return bool(self.per_day) and self.balance >= LEAST_PAYING_WEI
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +53,8 @@ class VaultSwitch:
     start_wei: int
     """The balance that the account's starts need at the present gas price, as far as the caller knows them."""
     deliveries: Address | None = None
+    largest_start_wei: int = 0
+    """The most that one start takes from the balance, with its lock, or 0 if the caller knows of no start."""
 
     @property
     def held_wei(self) -> int:
@@ -60,6 +65,11 @@ class VaultSwitch:
     def least_wei(self) -> int:
         """The balance below which the switch would stop a service. What runs now needs its lock again."""
         return min(self.held_wei, max(self.start_wei, self.current.locked)) if self.current.is_paying else 0
+
+    @property
+    def rejects_starts(self) -> bool:
+        """True if a start exceeds the three budgets a day against which only the next vault counts locks."""
+        return 0 < MAX_BUDGETS_PER_DAY * self.current.budget < self.largest_start_wei
 
     @property
     def restrictions(self) -> dict[Address, int]:
@@ -90,7 +100,9 @@ class VaultSwitch:
             return 0
         balance = self.prepared.balance
         if deposit:
-            unpaid = deposit if other_parts and not own_part else deposit - balance
+            # A lock that returns after a withdrawal must not bring the whole deposit back.
+            moved = min(deposit, self.held_wei)
+            unpaid = moved if other_parts and not own_part else moved - balance
         elif other_parts and balance >= self.least_wei:
             unpaid = 0
         else:
@@ -116,7 +128,16 @@ class VaultSwitch:
             clauses.append(f"it pays less or nothing for {format_addresses(unpaid)}")
         if revoked := list(self.restrictions):
             clauses.append(f"it pays more for {format_addresses(revoked)}")
+        if self.rejects_starts:
+            clauses.append(self.describe_rejection())
         return clauses
+
+    def describe_rejection(self) -> str:
+        """Return the clause that explains `rejects_starts`."""
+        return (
+            f"a start that needs {ETHER.format_amount(self.largest_start_wei)} fails, because at most three daily "
+            f"budgets, {ETHER.format_amount(MAX_BUDGETS_PER_DAY * self.current.budget)}, may leave the balance in a day"
+        )
 
     def describe(self) -> str:
         """Return sentences that announce the switch, with any differences."""
@@ -132,4 +153,9 @@ class VaultSwitch:
             return "The account is ready for it."
         if not self.current.is_paying:
             return f"To prevent that, run `hourglass fees withdraw --vault {self.address}`."
+        if self.rejects_starts:
+            return (
+                "Before the switch, shorten the streams' `timeout` or raise `funding.per_day`, and run "
+                "`hourglass release publish` in each project."
+            )
         return "Before the switch, run `hourglass release publish` in each project."

@@ -9,6 +9,7 @@ from functools import partial
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import GasDeposits
+from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.keccak import keccak
@@ -69,6 +70,25 @@ class Part:
         own, total = await at.part_of(owner, keys)
         is_misplaced = bool(own and keys[1:]) and (await at.part_of(owner, keys[:1]))[0] != own
         return cls(site, at, label, keys, own, total - own, is_misplaced, limit, balance)
+
+    async def with_unmoved_projects(self) -> "Part":
+        """Return the part with the unrecorded rest of a moved budget as the other projects' share.
+
+        A move copies the whole budget, but only the part of the project that is published, because a record marks a
+        deposit as paid. The replaced vault's records show how much of the rest can belong to others.
+        """
+        recorded = self.own + self.others
+        if not 0 < recorded < self.limit:
+            return self
+        payer = self.site.target
+        for address in reversed(await read_numbered_vaults(payer.chain)):
+            if address == self.contract.address or not await payer.chain.has_code(address):
+                continue
+            if (replaced := await AtCostVault.at(payer.chain, address)) is not None:
+                own, total = await replaced.part_of(payer.address, self.keys)
+                rest = max(0, self.limit - self.others - (self.own or own))
+                return replace(self, others=self.others + min(rest, total - own))
+        return self
 
     def is_recorded(self, own: int) -> bool:
         """Return True if the contract has this amount in its place, or can record none."""
@@ -208,7 +228,9 @@ class BalancePlanner:
             is_new = joins_others or not (part.limit or await has_emitted(self.vault, "BudgetSet", owner))
         adds = is_new and joins_others
         wei = max(0, self.budget.deposit - (0 if adds else part.balance)) if is_new else 0
-        own, per_day = self._choose_budget(part, review.forecast.advised_budget, is_new)
+        own, per_day = self._choose_budget(
+            await part.with_unmoved_projects(), review.forecast.advised_budget, is_new
+        )
         if wei or per_day != part.limit or not part.is_recorded(own):
             plan.steps.insert(self._first_step, self._payment_step(wei, own, per_day, part.limit, adds))
         plan.balance = BalanceTerms(

@@ -18,14 +18,16 @@ from hourglass.chain.fees.gas_deposits import (
 from hourglass.chain.fees.gas_reserves import GasReserve, describe_low_reserve, plausible_cap_wei
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.port import Chain
+from hourglass.chain.reading.scan_cache import narrow_range_of
 from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
-from hourglass.operations.aggregator_features import all_serve_new_deposit
+from hourglass.operations.aggregator_features import all_serve_new_deposit, check_existing_deposit
 from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.feed import DeclaredFeed
+from hourglass.operations.declared.gas_move_checks import check_interrupted_move, serves_only_this_network
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import (
@@ -174,6 +176,8 @@ async def plan_gas(
     account = await deposits.account(payer.address)
     part = await Part.read(site, deposits, workflows)
     plan.warn(*await check_served(payer.network, deposits, payer.address))
+    if account.has_terms:
+        plan.warn(*await check_existing_deposit(payer.network, deposits.address, payer.chain.chain_id))
     targets = {*await deposits.targets(payer.address)}
     own = await _find_own(payer.chain, targets, covered, workflows)
     is_shared = bool(part.others or targets - own)
@@ -188,7 +192,7 @@ async def plan_gas(
     costs = ActionCosts.combine(target.actions for target in covered if target.actions)
     if costs is not None and site.destination_id is not None:
         await planner.note_actions(costs, funded.deposit)
-    await planner.plan_move(workflows, part.keys, per_day)
+    await planner.plan_move(workflows, part, per_day, covered)
     return funded
 
 
@@ -504,7 +508,9 @@ class _GasPlanner:
             Step(self._chain_id, text, lambda: send(target(), reserve, by_hand), is_optional=is_growth)
         )
 
-    async def plan_move(self, workflows: Sequence[str], keys: Sequence[bytes], per_day: int) -> None:
+    async def plan_move(
+        self, workflows: Sequence[str], part: Part, per_day: int, covered: Sequence[Covered]
+    ) -> None:
         """Move the deposit to this release's contract as the chain's last step, or name what earlier ones hold."""
         payer = self.site.target
         chain_id = self._chain_id
@@ -514,10 +520,13 @@ class _GasPlanner:
             return self.site.source.chain
 
         async def move() -> None:
-            await move_gas_deposit(payer, connect_source, keys)
+            await move_gas_deposit(payer, connect_source, part.keys)
             moved = await Part.read(self.site, GasDeposits(payer.chain, await payer.chain.head()), workflows)
             await moved.write(per_day)
 
+        own_targets = [address for used in covered for address in (used.address(), *used.replaces)]
+        if self.account.has_terms and not narrow_range_of(payer.chain):
+            self.plan.warn(*await check_interrupted_move(payer))
         if self.deposits.is_current:
             for address in EARLIER_GAS_DEPOSITS:
                 if wei := (await replace(self.deposits, address=address).account(payer.address)).balance:
@@ -525,13 +534,18 @@ class _GasPlanner:
                         f"The replaced gas deposit {address} on chain {chain_id} still holds "
                         f"{ETHER.format_amount(wei)} of {payer.address}. To use it, run {command}."
                     )
-        elif await all_serve_new_deposit(payer.network):
+        elif not await all_serve_new_deposit(payer.network):
+            self.plan.warn(
+                f"The gas deposit on chain {chain_id} is in an earlier release's contract, and `hourglass doctor` "
+                f"names what that lacks. After the aggregators upgrade, run {command}."
+            )
+        elif await serves_only_this_network(self.site, self.deposits, part, own_targets):
             text = "Move the gas deposit, with its limits, reserves and covered contracts, to this release's contract."
             self.plan.gas_moves.append(Step(chain_id, text, move, is_optional=True))
         else:
             self.plan.warn(
-                f"The gas deposit on chain {chain_id} is in an earlier release's contract, and `hourglass doctor` "
-                f"names what that lacks. After the aggregators upgrade, run {command}."
+                f"The gas deposit on chain {chain_id} stays in an earlier release's contract, because it may also pay "
+                f"for another network. After the aggregators of all your networks upgrade, run {command}."
             )
 
     async def note_low_limits(self, updates_per_day: int) -> None:

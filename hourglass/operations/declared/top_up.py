@@ -169,7 +169,8 @@ async def _find_balance(
 ) -> Part | _DeliveryCredit | None:
     """Return the project's balance. In a vault without budgets, it exists only if there are results to deliver."""
     if (vault := await AtCostVault.current(payer.chain)) is not None:
-        return await Part.read(DeploymentSite(payer, payer), vault, workflows)
+        part = await Part.read(DeploymentSite(payer, payer), vault, workflows)
+        return await part.with_unmoved_projects()
     if (deliveries := find_deliveries(payer, definitions, feeds)) is None:
         return None
     earlier = await FeeVault.find_or_raise(payer.chain)

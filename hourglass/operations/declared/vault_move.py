@@ -45,6 +45,8 @@ async def note_replaced_vaults(plan: Plan, payer: Payer) -> None:
             )
         elif wei:
             plan.warn(f"{held}, which the AVS's owner can still reach. To get it back, run {command}.")
+        if wei and plan.exposure is not None:
+            plan.exposure = replace(plan.exposure, replaced=plan.exposure.replaced + wei)
 
 
 async def plan_vault_move(plan: Plan, payer: Payer, workflows: Sequence[str]) -> None:
@@ -88,6 +90,7 @@ class _VaultMove:
         switch = self._with_plan(await self._read_switch())
         self._plan_restrictions(switch)
         if switch.current.is_paying:
+            self._note_rejected_starts(switch)
             await self._plan_preparation(switch)
             return
         restricted = replace(switch.prepared, budget=min(switch.prepared.budget, switch.current.budget))
@@ -112,8 +115,19 @@ class _VaultMove:
                 switch, current=replace(switch.current, balance=terms.balance, budget=terms.limit)
             )
         if plan.funding is not None:
-            switch = replace(switch, start_wei=max(switch.start_wei, plan.funding.forecast.least_balance))
+            forecast = plan.funding.forecast
+            switch = replace(
+                switch,
+                start_wei=max(switch.start_wei, forecast.least_balance),
+                # The release may shorten the streams that run now.
+                largest_start_wei=max((start.lock for start in forecast.starts), default=0),
+            )
         return switch
+
+    def _note_rejected_starts(self, switch: VaultSwitch) -> None:
+        """Warn of the only difference that no step removes."""
+        if switch.rejects_starts:
+            self.plan.warn(f"After the switch, {switch.describe_rejection()}. {switch.advice}")
 
     def _plan_restrictions(self, switch: VaultSwitch) -> None:
         """Keep the switch from undoing a stop, a lower budget or a revocation. That needs no consent."""
@@ -158,9 +172,9 @@ class _VaultMove:
             plan.steps.append(Step(payer.chain.chain_id, text, self._grant, is_optional=True))
         await self._add_exposure(part.balance + wei, switch.current.budget)
         plan.notes.append(
-            f"The AVS is about to switch to the fee vault {address}. Your present balance pays until then. Once its "
-            f"last execution has ended, run `hourglass fees withdraw --vault {self.current.address}`, and top up the "
-            "new balance with `hourglass fees deposit`."
+            f"The AVS is about to switch to the fee vault {address}. Your present balance pays until then. After the "
+            "switch, once that balance's last execution has ended, run `hourglass fees withdraw --vault "
+            f"{self.current.address}`, and top up the new balance with `hourglass fees deposit`."
         )
 
     def _count_unpaid(self, switch: VaultSwitch, part: Part) -> int:
@@ -211,4 +225,4 @@ class _VaultMove:
             return
         account = await self.current.account(self.payer.address)
         exposure = self.plan.exposure or Exposure(account.balance, account.budget, is_capped=False)
-        self.plan.exposure = replace(exposure, prepared=Exposure(balance, budget, is_capped=bool(budget)))
+        self.plan.exposure = replace(exposure, prepared=Exposure(balance, budget, is_capped=True))

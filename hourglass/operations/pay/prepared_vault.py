@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.at_cost import AtCostVault, Lock
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.fees.vault_switch import SPONSORED, Standing, VaultSwitch
@@ -30,23 +30,29 @@ async def read_vault_switch(
     current: AtCostVault, successor: AtCostVault, config: ChainConfig, owner: Address
 ) -> VaultSwitch:
     """Return an account's standing in both vaults. Raises ChainError."""
-    standing = await _read_standing(current, owner)
+    locks = await _read_locks(current, owner)
+    standing = await _read_standing(current, owner, locks)
     # The next vault may get its terms only with the switch.
     price_wei = (await current.terms()).lock_price_wei((await current.chain.fees()).base_fee_wei)
     start_wei = (LOCKED_RESULT_GAS + LOCKED_START_GAS) * price_wei
     deliveries = None if config.deliveries is None else Address.parse(config.deliveries)
-    return VaultSwitch(
-        successor.address, standing, await _read_standing(successor, owner), start_wei, deliveries
-    )
+    largest_wei = max((lock.at_start + LOCKED_START_GAS * price_wei for lock in locks), default=0)
+    prepared = await _read_standing(successor, owner, await _read_locks(successor, owner))
+    return VaultSwitch(successor.address, standing, prepared, start_wei, deliveries, largest_wei)
 
 
-async def _read_standing(vault: AtCostVault, owner: Address) -> Standing:
+async def _read_locks(vault: AtCostVault, owner: Address) -> list[Lock]:
+    if not (await vault.account(owner)).running:
+        return []
+    return await vault.locks(owner, await vault.chain.start_block())
+
+
+async def _read_standing(vault: AtCostVault, owner: Address, locks: Sequence[Lock]) -> Standing:
     account = await vault.account(owner)
     events = [event for name in vault.SPENDER_EVENTS for event in await search_events(vault, name, [owner])]
     spenders = dict.fromkeys(event["spender"] for event in events)
     limits = {spender: await _read_limit(vault, owner, spender) for spender in spenders}
-    locked = await vault.locked(owner, await vault.chain.start_block()) if account.running else 0
-    return Standing(account.balance, account.budget, limits, locked)
+    return Standing(account.balance, account.budget, limits, sum(lock.left for lock in locks))
 
 
 async def _read_limit(vault: AtCostVault, owner: Address, spender: Address) -> int:

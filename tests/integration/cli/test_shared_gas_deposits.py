@@ -4,7 +4,8 @@ from typing import Any
 
 import httpx
 import pytest
-from support.projects.declared_projects import SOURCE, Author
+from integration.cli.test_one_balance import connect
+from support.projects.declared_projects import SOURCE, Author, Interrupted
 
 from aggregator.status.status_report import FEATURES
 from hourglass.chain.contracts.builds import Build
@@ -22,6 +23,8 @@ from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.project_network import serve_mock
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.site import open_site
+from hourglass.operations.releases.publishing import publish_project
+from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.alarms import UNTIL_FEATURE
 from hourglass.workflow.streams.series import BACKOFF_FEATURE
@@ -251,6 +254,61 @@ async def test_a_deposit_for_aggregators_of_0_9_0_moves_with_its_parts_once_they
         for name in ("second", "first"):
             assert await publish(name) == (GAS_DEPOSITS, "2 ETH", "0.2 ETH")
             assert author.sent == []
+
+
+async def publish_output(author: Author) -> str:
+    ran = await author.user.run(*author.write(), "--yes")
+    assert ran.exit_code == 0, ran.output
+    return " ".join(ran.output.split())
+
+
+async def test_a_deposit_that_another_network_uses_moves_only_by_command(author: Author) -> None:
+    earlier = [name for name in FEATURES if name != DEPOSITS_FEATURE]
+    status = {"features": earlier}
+    other = Address(b"\x07" * 20)
+    declare_results(author, "first", "0.1 ether")
+
+    async def send(function: str, *arguments: object) -> None:
+        async with (
+            open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer,
+            open_site(payer, DESTINATION) as site,
+        ):
+            await site.target.send(build_call(GAS_DEPOSITS_0_9, function, *arguments))
+
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json=status)) as url:
+        author.user.settings["aggregators"] = [url]
+        await author.publish()
+        status["features"] = list(FEATURES)
+        await send("setTarget", other, 100_000, 0)
+        assert "may also pay for another network" in await publish_output(author)
+        await send("setTarget", other, 0, 0)
+        await send("setPart", [bytes(32)], 1)
+        assert "may also pay for another network" in await publish_output(author)
+        await author.user.run_json("gas", "move", "--chain", str(DESTINATION))
+        assert "ignores the gas deposit" not in await publish_output(author)
+        status["features"] = earlier
+        assert f"{url} ignores the gas deposit" in await publish_output(author)
+
+
+async def test_the_rerun_of_an_interrupted_move_names_the_ether_in_the_wallet(author: Author) -> None:
+    status = {"features": [name for name in FEATURES if name != DEPOSITS_FEATURE]}
+    declare_results(author, "first", "0.1 ether")
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json=status)) as url:
+        author.user.settings["aggregators"] = [url]
+        await author.publish()
+        status["features"] = list(FEATURES)
+        author.write()
+        author.stops_after = ("withdraw",)
+        async with connect(author) as payer:
+            with pytest.raises(Interrupted):
+                await publish_project(
+                    payer, author.folder, SwitchOptions(force=True), mirrors=[author.mirror]
+                )
+        author.stops_after = ()
+        output = await publish_output(author)
+        assert "0.5 ETH was withdrawn from an earlier gas deposit" in output
+        assert "cannot spend" not in output
+        assert "was withdrawn" not in await publish_output(author)
 
 
 @pytest.mark.parametrize("is_upgraded", [True, False])

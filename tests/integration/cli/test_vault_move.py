@@ -151,12 +151,25 @@ async def test_a_payer_that_publishes_while_the_switch_waits_misses_no_start(
     assert (shown.count(withdraw), author.sent) == (1, [])
     assert "executions still run there" in await said(author, "fees", "withdraw", code=1)
     assert withdraw in await said(author, "fees", "show")
+    assert "in replaced vaults" in shown
     await assert_recorded_fields(author, "after a switch")
     assert withdraw in " ".join((await author.user.run("status")).output.split())
     async with connect(author) as payer:
         assert await AtCostVault(payer.chain, switch.new).sponsors(payer.address, Address.parse(deliveries))
     assert "only their locks pay" in await said(author, *withdraw.split()[1:])
     assert "still holds 0 ETH" in await said(author, *author.write())
+
+
+async def test_a_stream_that_locks_more_than_three_budgets_is_not_ready(author: Author) -> None:
+    await install_vault(author, RELEASE_0_9_0)
+    declare_keeper(author, per_day="0.05 ether", deposit="2 ether")
+    author.source = author.source.replace('interval="1m", timeout="2d"', 'interval="1s", timeout="7d"')
+    schedule = (await author.publish())["schedules"][0]["schedule"]
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    assert "After the switch, a start that needs" in await said(author, *author.write(), "--yes")
+    assert await switch.start(schedule) == switch.old
+    assert "not ready there: a start that needs" in await said(author, "fees", "show")
 
 
 async def test_nothing_is_paid_into_a_scheduled_vault_that_is_not_this_releases_build(author: Author) -> None:

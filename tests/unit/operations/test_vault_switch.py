@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.fees.at_cost import AtCostVault, PayableGas
+from hourglass.chain.fees.at_cost import AtCostVault, Lock, PayableGas
 from hourglass.chain.fees.covers import describe_shortfall
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault import FeeVault
@@ -16,6 +16,7 @@ from hourglass.chain.fees.vault_switch import SPONSORED, Standing, VaultSwitch
 from hourglass.extensions.services.facts import ServiceFacts
 from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.rules.outlook import NOTE, judge_vault_switch
+from hourglass.operations.declared import balance as declared_balance
 from hourglass.operations.declared import vault_move
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.plan import BalanceTerms, Plan
@@ -23,6 +24,7 @@ from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.pay import prepared_vault
 from hourglass.operations.pay.credit import allow_spender, deposit_to_balance
 from hourglass.operations.progress import Progress
+from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.schedules.sponsoring import end_sponsorship, sponsor
 from hourglass.workflow.identifiers import Address
 
@@ -40,11 +42,15 @@ class MemoryVault(AtCostVault):
     per_day: int = 0
     limits: dict[Address, int] = field(default_factory=dict)
     parts: dict[bytes, int] = field(default_factory=dict)
+    running: list[Lock] = field(default_factory=list)
+
+    async def locks(self, *_: object) -> list[Lock]:
+        return self.running
 
     async def read(self, function: str, *arguments: Any) -> Any:
         match function:
             case "accountOf":
-                return self.balance, self.per_day, 0, 0
+                return self.balance, self.per_day, 0, len(self.running)
             case "partOf":
                 return sum(self.parts.get(key, 0) for key in arguments[1]), sum(self.parts.values())
             case "sponsors":
@@ -97,6 +103,8 @@ class World:
         chain: Any = SimpleNamespace(
             chain_id=1, state_machine=MACHINE, fees=fees, balance=returning(100 * ETHER)
         )
+        chain.start_block = returning(0)
+        chain.has_code = returning(True)
         self.payer: Any = SimpleNamespace(
             chain=chain,
             address=OWNER,
@@ -169,6 +177,8 @@ COMMANDS: dict[str, Callable[[World], Awaitable[object]]] = {
 ONE_SIDED: dict[str, Callable[[World], object]] = {
     "withdraw new": lambda world: setattr(world.new, "balance", 0),
     "dust in new": lambda world: setattr(world.new, "balance", world.new.balance + 1),
+    "withdraw old": lambda world: setattr(world.old, "balance", 0),
+    "dust in old": lambda world: setattr(world.old, "balance", world.old.balance + 1),
     "stop in old": lambda world: setattr(world.old, "per_day", 0),
     "lower in old": lambda world: setattr(world.old, "per_day", ETHER // 8),
     "revoke in old": lambda world: world.old.limits.update({SCHEDULE: 0}),
@@ -212,7 +222,10 @@ async def test_every_difference_is_reported_and_one_publication_removes_it(world
             assert (world.has_equal_limits(), world.new.balance) == (True, max(ETHER, balance)), events
         else:
             assert world.new.balance == balance, events
-        assert (await world.compare()).list_differences() == [], events
+        would_resume = world.old.balance < ETHER <= world.new.balance and bool(
+            (await world.compare()).prepared.per_day
+        )
+        assert bool((await world.compare()).list_differences()) == would_resume, events
         assert (await world.publish()).steps == [], events
 
 
@@ -251,30 +264,87 @@ async def test_without_the_ether_for_a_move_nothing_marks_its_deposit_as_paid(wo
     assert (plan.steps, len(plan.notes)) == ([], 1)
 
 
-async def test_a_service_whose_balance_was_withdrawn_is_not_funded_again(world: World) -> None:
-    world.old.balance = 0
+@pytest.mark.parametrize("dust", [0, 1])
+async def test_a_service_whose_balance_was_withdrawn_is_not_funded_again(world: World, dust: int) -> None:
+    world.old.balance = dust
     assert (await world.publish()).steps == []
 
 
+async def test_a_lock_that_returns_after_a_withdrawal_moves_only_its_own_amount(world: World) -> None:
+    world.old.balance = ETHER // 20
+    for _ in range(2):
+        await world.publish()
+        assert world.new.balance == ETHER // 20
+
+
+@pytest.mark.parametrize(("lock", "is_rejected"), [(ETHER, False), (3 * ETHER // 2, True)])
+async def test_a_start_beyond_three_budgets_is_a_difference_until_the_budget_is_raised(
+    world: World, lock: int, is_rejected: bool
+) -> None:
+    world.old.running = [Lock(ETHER // 100, ETHER // 100), Lock(at_start=lock, left=ETHER // 10)]
+    plan = await world.publish()
+    switch = await world.compare()
+    assert switch.list_differences() == [switch.describe_rejection()] * is_rejected
+    assert any(switch.describe_rejection() in str(note) for note in plan.notes) == is_rejected
+    await COMMANDS["raise"](world)
+    assert (await world.compare()).list_differences() == []
+
+
 @pytest.mark.parametrize(
-    ("start_wei", "locked", "unpaid"), [(5, 0, 10), (11, 0, 22), (5, 30, 60), (70, 0, 100), (500, 0, 100)]
+    ("old_parts", "moved", "raised", "limit"),
+    [
+        ({"first": 2, "second": 4}, "second", "second", 7),
+        ({"first": 2, "second": 4}, "second", "first", 9),
+        ({"first": 2, "second": 1, "third": 3}, "second", "first", 9),
+        ({"first": 2}, "first", "first", 5),
+    ],
+    ids=["moved project", "unmoved project", "three projects", "no other project"],
+)
+async def test_a_new_part_after_the_switch_keeps_the_share_of_projects_that_have_not_moved(
+    world: World,
+    monkeypatch: pytest.MonkeyPatch,
+    old_parts: dict[str, int],
+    moved: str,
+    raised: str,
+    limit: int,
+) -> None:
+    async def read_part(vault: MemoryVault, name: str) -> Part:
+        return await Part.read(DeploymentSite(world.payer, world.payer), vault, [name])
+
+    for name, per_day in old_parts.items():
+        await (await read_part(world.old, name)).write(per_day, 6)
+    await (await read_part(world.new, moved)).write(old_parts[moved], 6)
+    monkeypatch.setattr(declared_balance, "read_numbered_vaults", returning([OLD, NEW]))
+    monkeypatch.setattr(AtCostVault, "at", returning(world.old))
+    await (await (await read_part(world.new, raised)).with_unmoved_projects()).top_up(0, 5)
+    assert world.new.per_day == limit
+
+
+@pytest.mark.parametrize(("budget", "replaced", "per_day"), [(1, 0, 3), (0, 0, 10), (1, 20, 23)])
+def test_the_exposure_counts_what_no_budget_protects(budget: int, replaced: int, per_day: int) -> None:
+    exposure = Exposure(10, budget, is_capped=True, replaced=replaced)
+    assert (exposure.total_balance, exposure.total_per_day) == (10 + replaced, per_day)
+
+
+@pytest.mark.parametrize(
+    ("start", "locked", "unpaid"), [(5, 0, 10), (11, 0, 22), (5, 30, 60), (70, 0, 100), (500, 0, 100)]
 )
 def test_a_deposit_that_admits_no_start_is_raised_within_the_old_balance(
-    start_wei: int, locked: int, unpaid: int
+    start: int, locked: int, unpaid: int
 ) -> None:
-    switch = VaultSwitch(NEW, Standing(100, 50, locked=locked), Standing(), start_wei)
-    assert switch.count_unpaid(10, 0, 0) == unpaid
-    paid = replace(switch, prepared=Standing(unpaid, 50))
-    assert (paid.count_unpaid(10, 50, 0), paid.list_differences()) == (0, [])
+    switch = VaultSwitch(NEW, Standing(100 * ETHER, 50, locked=locked * ETHER), Standing(), start * ETHER)
+    assert switch.count_unpaid(10 * ETHER, 0, 0) == unpaid * ETHER
+    paid = replace(switch, prepared=Standing(unpaid * ETHER, 50))
+    assert (paid.count_unpaid(10 * ETHER, 50, 0), paid.list_differences()) == (0, [])
 
 
 @pytest.mark.parametrize(
     ("current", "prepared", "state"),
     [
-        (Standing(9, 5), Standing(9, 5), NOTE),
+        (Standing(ETHER, 5), Standing(ETHER, 5), NOTE),
         (Standing(), Standing(), NOTE),
-        (Standing(9, 5), Standing(0, 5), ServiceState.AT_RISK),
-        (Standing(0, 5), Standing(9, 5), ServiceState.AT_RISK),
+        (Standing(ETHER, 5), Standing(0, 5), ServiceState.AT_RISK),
+        (Standing(0, 5), Standing(ETHER, 5), ServiceState.AT_RISK),
     ],
     ids=["ready", "pays nothing", "withdrawn", "would resume"],
 )
