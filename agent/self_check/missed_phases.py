@@ -186,5 +186,5 @@ def _decode_attempt(log: ChainLog) -> PhaseAttempt:
 
 
 def _decode_operator_set(log: ChainLog) -> OperatorSetId | None:
-    found = MACHINE.event(list(log.topics), log.data)
-    return None if found is None else OperatorSetId(found[1]["avs"], found[1]["operatorSetId"])
+    event = MACHINE.event(list(log.topics), log.data)
+    return None if event is None else OperatorSetId(event[1]["avs"], event[1]["operatorSetId"])

@@ -113,13 +113,13 @@ class LogWindow(Generic[T]):
         elif before is None or after is None or last - first < SHORT_SEARCH:
             read = partial(chain.logs_matching, self.emitter, self.topics)
             blocks = BlockNumber(first), BlockNumber(last)
-            async for found in read_in_ranges(read, *blocks, newest_first=True, size=self._size):
-                yield found
+            async for logs in read_in_ranges(read, *blocks, newest_first=True, size=self._size):
+                yield logs
         else:
             state = await self.read_state(chain, middle := (first + last) // 2)
             for half in ((middle + 1, last, state, after), (first, middle, before, state)):
-                async for found in self._bisect(chain, *half):
-                    yield found
+                async for logs in self._bisect(chain, *half):
+                    yield logs
 
     def _is_checkpoint(self, start: int, first: int) -> bool:
         """Space the probes, so that they add little to a search in ranges of ten blocks."""

@@ -95,9 +95,11 @@ class Accusations:
     async def refresh(self, chain: EvmChain, head: Block) -> None:
         """Update `deadlines` from the proposals found so far. Raises ChainError."""
         identifiers = dict.fromkeys(self.proposals.events)
-        self._ended = {each: heads for each, heads in self._ended.items() if each in identifiers}
-        settled = {each for each, (first, latest) in self._ended.items() if latest - first > REORG_BLOCKS}
-        unsettled = [each for each in identifiers if each not in settled]
+        self._ended = {slash_id: heads for slash_id, heads in self._ended.items() if slash_id in identifiers}
+        settled = {
+            slash_id for slash_id, (first, latest) in self._ended.items() if latest - first > REORG_BLOCKS
+        }
+        unsettled = [slash_id for slash_id in identifiers if slash_id not in settled]
         deadlines = dict[bytes, int]()
         if not unsettled and self.veto_window_s is not None:
             self.deadlines = {}
@@ -190,7 +192,7 @@ class SetWatch:
     @property
     def interval_s(self) -> float:
         """The time until the next read."""
-        windows = (each.veto_window_s for each in self._accusations.values())
+        windows = (accusation.veto_window_s for accusation in self._accusations.values())
         return max(MIN_INTERVAL_S, min([INTERVAL_S, *(s / READS_PER_VETO_WINDOW for s in windows if s)]))
 
     async def read(self, chain: EvmChain) -> None:

@@ -65,17 +65,17 @@ class StreamRoutes:
 
     async def _latest(self, request: web.Request) -> web.StreamResponse:
         address, keys = await self._select(request)
-        found = self.readers.history.latest(address)
-        if found is None:
+        certified = self.readers.history.latest(address)
+        if certified is None:
             return _error(self._explain_no_value(), 404)
-        return self._respond(found, address, keys, CACHE_LATEST)
+        return self._respond(certified, address, keys, CACHE_LATEST)
 
     async def _at(self, request: web.Request) -> web.StreamResponse:
         address, keys = await self._select(request)
         history = self.readers.history
         time = _parse_time("time", request.match_info["time"])
-        if (found := history.at(address, time)) is not None:
-            return self._respond(found, address, keys, CACHE_PAST)
+        if (certified := history.at(address, time)) is not None:
+            return self._respond(certified, address, keys, CACHE_PAST)
         if (latest := history.latest(address)) is None:
             return _error(self._explain_no_value(), 404)
         detail = (
@@ -125,12 +125,12 @@ class StreamRoutes:
             else:
                 await readers.take_turn()
             event = b": nothing new\n\n"
-            if (found := readers.history.after(address, time)) is not None:
-                time = found.time
-                if rejection := self._explain_rejection(found, address):
+            if (certified := readers.history.after(address, time)) is not None:
+                time = certified.time
+                if rejection := self._explain_rejection(certified, address):
                     event = f": waiting: {rejection}\n\n".encode()
                 else:
-                    event = b"id: %d\ndata: %b\n\n" % (time, self._encode(found, keys))
+                    event = b"id: %d\ndata: %b\n\n" % (time, self._encode(certified, keys))
             async with asyncio.timeout(STALL_TIMEOUT_S):
                 await response.write(event)
 

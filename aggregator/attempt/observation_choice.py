@@ -59,7 +59,7 @@ def _fit_in_message(terms: AttemptContext, observations: Mapping[Address, Signed
         operator: len(signed.value) + len(signed.signature) + ENTRY_BYTES - SIGNATURE_BYTES
         for operator, signed in observations.items()
     }
-    certificates = (len(each.result) + len(each.certificate) for each in terms.certified or ())
+    certificates = (len(phase.result) + len(phase.certificate) for phase in terms.certified or ())
     excess = sum(sizes.values()) - room_for_observations(certificates)
     if excess > 0:
         for operator in sorted(sizes, key=lambda member: (terms.table.operator(member).weights, member)):

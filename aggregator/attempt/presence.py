@@ -28,7 +28,9 @@ class Presence:
 
     def absent_at(self, tick: Tick) -> set[Address]:
         """Return the members that have responded neither to this tick nor to the previous one with a response."""
-        previous = max((each for each in self._ticks if each < tick), default=tick - 1)
+        previous = max(
+            (earlier_tick for earlier_tick in self._ticks if earlier_tick < tick), default=tick - 1
+        )
         return {operator for operator, latest in self._latest.items() if latest < previous}
 
 

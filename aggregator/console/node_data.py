@@ -109,10 +109,14 @@ class ConsoleData:
         """Return the transactions that ended phases, as far as they are cached or can be read within the timeout."""
         events = self.history.events.get(execution_id, ())
         keys = {
-            each.phase_index: (block, execution_id) for block, each in events if isinstance(each, PhaseEnd)
+            event.phase_index: (block, execution_id) for block, event in events if isinstance(event, PhaseEnd)
         }
-        found = await self.source.transactions.look_up(keys.values(), READ_TIMEOUT_S)
-        return {index: found[key][index] for index, key in keys.items() if index in found.get(key, ())}
+        transactions = await self.source.transactions.look_up(keys.values(), READ_TIMEOUT_S)
+        return {
+            index: transactions[key][index]
+            for index, key in keys.items()
+            if index in transactions.get(key, ())
+        }
 
     def version(self, workflow_id: WorkflowId) -> int | None:
         """Return a workflow's version number, or None until `definitions` has read the workflow."""

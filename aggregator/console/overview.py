@@ -90,9 +90,9 @@ def build_gantt_chart(
     `as_of` is the execution's end time or the current time. `remembered` holds the attempts' status API data. `icons`
     holds each phase's current icon, which is used for attempts that are open or completed.
     """
-    found = reconstruct_attempts(starmap(_BlockEvent, events))
+    attempts = reconstruct_attempts(starmap(_BlockEvent, events))
     spans = []
-    for attempt in found:
+    for attempt in attempts:
         index = attempt.started.phase_index
         last = attempt.last
         if attempt.first.block in times:
@@ -101,7 +101,7 @@ def build_gantt_chart(
             icon = icons[index] if last is None else END_EVENT_ICONS.get(type(last.event), icons[index])
             spans.append(_Span(index, attempt.started.attempt, start, end, icon))
     ended = {(span.phase, span.attempt): span.icon for span in spans}
-    begun = {(chain_attempt.started.phase_index, chain_attempt.started.attempt) for chain_attempt in found}
+    begun = {(chain_attempt.started.phase_index, chain_attempt.started.attempt) for chain_attempt in attempts}
     seen = {(status["phase"], status["attempt"]) for status in remembered}
     # The attempts in memory may also include speculative phases that have not started on-chain.
     if _total_duration(spans) < LOCAL_CLOCK_THRESHOLD_S and begun and begun <= seen:

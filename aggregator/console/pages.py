@@ -114,24 +114,24 @@ class Pages:
             if (loaded := await section.load(self.data, search.query)) is not None
         ]
         history = self.data.history
-        found = search_executions(history, search)
+        matches = search_executions(history, search)
         # Copy the events, because a reorg may remove some while block timestamps are being read.
-        events = [tuple(history.events[execution.execution_id]) for execution in found.executions]
+        events = [tuple(history.events[execution.execution_id]) for execution in matches.executions]
         times, definitions = await asyncio.gather(
             self.data.block_timestamps(
                 block
                 for execution_events in events
                 for block, _ in (execution_events[0], execution_events[-1])
             ),
-            self.data.definitions(execution.workflow_id for execution in found.executions),
+            self.data.definitions(execution.workflow_id for execution in matches.executions),
         )
-        authored = await self.data.node.workflow_names([each.workflow_id for each in found.executions])
-        listed = {execution.execution_id for execution in found.executions}
+        authored = await self.data.node.workflow_names([match.workflow_id for match in matches.executions])
+        listed = {execution.execution_id for execution in matches.executions}
         failing = self.data.node.failing_quorums(listed)
         deliveries = self.data.node.delivery_notes(listed)
         codes = self.data.node.problem_codes(listed)
         rows = []
-        for execution, execution_events in zip(found.executions, events, strict=True):
+        for execution, execution_events in zip(matches.executions, events, strict=True):
             began, ended = execution_time_span(execution_events, times)
             definition = definitions.get(execution.workflow_id)
             as_of = self.data.now if ended is None else ended
@@ -156,7 +156,9 @@ class Pages:
                     "ended": ended,
                 }
             )
-        return await self._render("executions.html", "executions", found=found, rows=rows, sections=sections)
+        return await self._render(
+            "executions.html", "executions", found=matches, rows=rows, sections=sections
+        )
 
     async def render_task_list(self) -> BytesIO:
         """Render the list of open and recent TaskMailbox tasks."""
@@ -188,7 +190,9 @@ class Pages:
         definitions = await self.data.definitions([known.workflow_id] if known else [])
         authored = next(iter((await self.data.node.workflow_names(list(definitions))).values()), NO_NAMES)
         transactions = await self.data.phase_transactions(execution_id)
-        planned = dict(enumerate(phase for found in definitions.values() for phase in found.phases))
+        planned = dict(
+            enumerate(phase for known_definition in definitions.values() for phase in known_definition.phases)
+        )
         status = self.data.node.execution_status(execution_id)
         notes = self.data.node.delivery_notes({execution_id}).get(execution_id, ())
         status["approvals"] = self.data.approvals.list_execution_approvals(execution_id)

@@ -121,13 +121,13 @@ def results_over_time(
     executions: Sequence[Mapping[PhaseIndex, Outcome]], definition: WorkflowDefinition
 ) -> tuple[PhaseResults, ...]:
     """Group the executions' outcomes by phase, omitting phases that have never ended."""
-    found: dict[PhaseIndex, list[Outcome]] = {}
+    outcomes_by_phase: dict[PhaseIndex, list[Outcome]] = {}
     for outcomes in executions:
         for index, outcome in outcomes.items():
-            found.setdefault(index, []).append(outcome)
+            outcomes_by_phase.setdefault(index, []).append(outcome)
     return tuple(
         _phase_results(definition.phases[index].name, sorted(outcomes, key=lambda ended: ended.block))
-        for index, outcomes in sorted(found.items())
+        for index, outcomes in sorted(outcomes_by_phase.items())
     )
 
 

@@ -60,14 +60,14 @@ class ChainCache(Generic[Key, Value]):
         self._in_flight = {key: task for key, task in self._in_flight.items() if not is_gone(key)}
 
     async def _read(self, key: Key) -> None:
-        found: Value | None = None
+        value: Value | None = None
         try:
-            found = await self.read(key)
+            value = await self.read(key)
         except ChainError:
             pass  # The next lookup retries.
         finally:
             is_wanted = self._in_flight.get(key) is asyncio.current_task()
             if is_wanted:
                 del self._in_flight[key]
-        if found is not None and is_wanted:
-            self.put(key, found)
+        if value is not None and is_wanted:
+            self.put(key, value)

@@ -332,15 +332,15 @@ class PhaseSource:
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:
         """Return a registered workflow, reading it from the chain on first use. Raises ChainError."""
         if workflow_id not in self._workflows:
-            found = await self.chain.workflow(workflow_id)
-            if found is None:
+            registered = await self.chain.workflow(workflow_id)
+            if registered is None:
                 raise ChainError(
                     Reason.UNKNOWN_EXECUTION, f"Workflow {workflow_id.hex()} was not found on-chain."
                 )
-            self._workflows[workflow_id] = found
-            if found.definition.is_linear:
+            self._workflows[workflow_id] = registered
+            if registered.definition.is_linear:
                 self._sequences.add(workflow_id)
-            self.history.names.setdefault(workflow_id, found.definition.name)
+            self.history.names.setdefault(workflow_id, registered.definition.name)
         return self._workflows[workflow_id]
 
     def known_workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow | None:

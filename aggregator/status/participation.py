@@ -34,14 +34,14 @@ def participation_metrics(closed: Iterable[SessionDriver]) -> Iterator[Family | 
     signed: Counter[Address] = Counter()
     stakes: dict[str, float] = {}
     thresholds: dict[str, float] = {}
-    found = _recent_sessions_by_set(closed)
+    sessions_by_set = _recent_sessions_by_set(closed)
     members_now = {
         name: max((recent.terms.table for recent, _ in latest), key=_reference_time)
-        for name, latest in found.items()
+        for name, latest in sessions_by_set.items()
     }
     # Take the smallest sets first, so that a set padded with operators cannot crowd out the others.
     for name, newest in sorted(members_now.items(), key=lambda entry: len(entry[1].operators)):
-        latest = found[name]
+        latest = sessions_by_set[name]
         shares = []
         has_room = len(expected) + len(newest.operators) <= MAX_OPERATORS
         for session, signers in latest:
@@ -76,9 +76,9 @@ def _recent_sessions_by_set(
     for driver in closed:
         if driver.session.signers():
             windows[str(driver.session.terms.operator_set)].append(driver)
-    found = {name: _omit_outdated_absences(window) for name, window in windows.items()}
+    sessions_by_set = {name: _omit_outdated_absences(window) for name, window in windows.items()}
     # Require several samples, so that one missed phase just after startup does not read as 0% participation.
-    return {name: latest for name, latest in found.items() if len(latest) >= MIN_PHASE_SAMPLES}
+    return {name: latest for name, latest in sessions_by_set.items() if len(latest) >= MIN_PHASE_SAMPLES}
 
 
 def _omit_outdated_absences(

@@ -85,8 +85,8 @@ def add_delivery_problems(progress: Progress, notes: Mapping[ExecutionId, Sequen
         own = notes.get(ExecutionId(bytes.fromhex(phase["execution"].removeprefix("0x"))), ())
         reasons = dict.fromkeys(note.obstacle for note in own if note.phase == phase["phase"])
         phase["problems"] += [
-            {"reason": each.code, "detail": f"A due update is not sent. {each.cause}"}
-            for each in filter(None, reasons)
+            {"reason": reason.code, "detail": f"A due update is not sent. {reason.cause}"}
+            for reason in filter(None, reasons)
         ]
         for note in own:
             if note.phase == phase["phase"] and note.revert_data:

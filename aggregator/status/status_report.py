@@ -178,7 +178,7 @@ class NodeReport:
 
         The codes are those of the attempt's status, where a refusal of a late request replaces no earlier failure.
         """
-        found: dict[ExecutionId, dict[PhaseIndex, list[str]]] = {}
+        codes_by_execution: dict[ExecutionId, dict[PhaseIndex, list[str]]] = {}
         for session in (driver.session for driver in self.closed_attempts()):
             slot = session.terms.slot
             collector = session.latest_collector
@@ -188,8 +188,8 @@ class NodeReport:
                 reasons = [collector.operator_problem_reason(each) or Reason.NO_ANSWER for each in missing]
                 reasons += [Reason.NOT_MINED] * (len(session.terms.table.members) - len(reasons))
                 codes = sorted(each.code for each in reasons)
-                found.setdefault(slot.execution_id, {})[slot.phase_index] = codes
-        return found
+                codes_by_execution.setdefault(slot.execution_id, {})[slot.phase_index] = codes
+        return codes_by_execution
 
     async def progress(self, executions: Collection[ExecutionId]) -> Progress:
         """Return the response body of `GET /progress`."""
@@ -285,16 +285,19 @@ class NodeReport:
 
     async def workflow_names(self, ids: Sequence[WorkflowId]) -> Mapping[WorkflowId, Names]:
         """Return each workflow's names, which are empty until its definition and its bundle have been read."""
-        found = await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
-        return {each: found[each].names if each in found else NO_NAMES for each in ids}
+        authored = await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
+        return {
+            workflow_id: authored[workflow_id].names if workflow_id in authored else NO_NAMES
+            for workflow_id in ids
+        }
 
     async def execution_names(self, execution_id: ExecutionId) -> object:
         """Return the author's names for an execution as JSON-compatible data, or None if they are unknown."""
         execution = self.node.source.history.executions.get(execution_id)
         ids = [] if execution is None else [execution.workflow_id]
         await self.node.source.definitions.look_up(ids, READ_TIMEOUT_S)
-        found = await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
-        return next((reading.record for reading in found.values()), None)
+        authored = await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
+        return next((reading.record for reading in authored.values()), None)
 
     def metric_families(self, balance: AccountBalance, names: Mapping[str, str]) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""
@@ -328,8 +331,8 @@ class NodeReport:
 @lru_cache(MAX_EVIDENCE_ENTRIES)
 def _evidence_to_json(evidence: Equivocation) -> dict[str, Any]:
     """Convert evidence to JSON-compatible data. It is cached so that polling a long evidence list stays cheap."""
-    found: dict[str, Any] = json.loads(encode_evidence(evidence))
-    return found
+    fields: dict[str, Any] = json.loads(encode_evidence(evidence))
+    return fields
 
 
 async def attempt_statuses(

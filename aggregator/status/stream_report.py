@@ -45,7 +45,7 @@ def stream_statuses(
     drivers: Iterable[SessionDriver], history: History, tables: StreamTables
 ) -> list[StreamStatus]:
     """Return the status of each running stream, most urgent first."""
-    found: list[StreamStatus] = []
+    statuses: list[StreamStatus] = []
     overlapping: dict[Hashable, list[tuple[StreamStatus, TableId]]] = {}
     watchers: set[Hashable] = set()
     for driver in drivers:
@@ -53,7 +53,7 @@ def stream_statuses(
             continue
         terms = driver.session.terms
         if (execution := history.executions.get(terms.slot.execution_id)) is not None:
-            found.append(
+            statuses.append(
                 {
                     "execution": "0x" + execution.execution_id.hex(),
                     "workflow": "0x" + execution.workflow_id.hex(),
@@ -69,7 +69,7 @@ def stream_statuses(
             if alarm_plan_of(terms.phase):
                 watchers.add(key)
             if execution.execution_id not in tables.revoked:
-                overlapping.setdefault(key, []).append((found[-1], table))
+                overlapping.setdefault(key, []).append((statuses[-1], table))
     for stream, executions in overlapping.items():
         used = {table for _, table in executions}
         chains = tables.chains_rejecting(used, stream)
@@ -84,7 +84,7 @@ def stream_statuses(
         for status, table in executions:
             if status["health"]["state"] in STOPPED_REASONS and table.timestamp < max(running, default=0):
                 status["replaced"] = True
-    return sorted(found, key=lambda stream: STATE_ORDER.index(stream["health"]["state"]))
+    return sorted(statuses, key=lambda stream: STATE_ORDER.index(stream["health"]["state"]))
 
 
 def stream_warnings(streams: Iterable[StreamStatus]) -> list[HourglassError]:

@@ -66,7 +66,10 @@ class WorkflowNames:
 
     async def look_up(self, workflows: Iterable[RegisteredWorkflow]) -> dict[WorkflowId, NamesReading]:
         """Return each workflow's names as far as they are known, and start the reads that are due."""
-        sources = {each.workflow_id: (each.creator, release_of(each.definition)) for each in workflows}
+        sources = {
+            workflow.workflow_id: (workflow.creator, release_of(workflow.definition))
+            for workflow in workflows
+        }
         first = []
         for source in dict.fromkeys(sources.values()):
             if (known := self._readings.get(source)) is not None:

@@ -138,9 +138,9 @@ class StreamHistory:
         """Return the value of the first tick that was due at or after `time`, or None if that tick is not here."""
         series = self._find(address)
         index = series.first_from(time)
-        found = series.values[index] if index < len(series.values) else None
-        if found is not None and found.time - time < found.value.interval_s:
-            return found
+        value = series.values[index] if index < len(series.values) else None
+        if value is not None and value.time - time < value.value.interval_s:
+            return value
         is_older = address.chain_id is not None and index == 0
         return self.at(address._replace(chain_id=None), time) if is_older else None
 

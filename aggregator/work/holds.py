@@ -29,7 +29,9 @@ async def find_hold(source: PhaseSource, read_latest: ReadLatestTable, attempt: 
         )
     workflow = await source.workflow(execution.workflow_id)
     has_results = (
-        bool(execution.resolved) if known is None else any(each.completed for each in known.phases.values())
+        bool(execution.resolved)
+        if known is None
+        else any(phase_state.completed for phase_state in known.phases.values())
     )
     if not may_hold(workflow.definition, started, execution.payload, has_results):
         return None

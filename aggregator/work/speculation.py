@@ -170,7 +170,7 @@ class SpeculativeExecutor:
                 del self.executions[call.execution_id]
 
     async def _may_miss_deadline(self, execution_id: ExecutionId, speculative: SpeculativeExecution) -> bool:
-        near = [index for index, each in speculative.certified.items() if each.is_deadline_near]
+        near = [index for index, phase in speculative.certified.items() if phase.is_deadline_near]
         if not near or (execution := self.source.history.executions.get(execution_id)) is None:
             return bool(near)
         phases = (await self.source.workflow(execution.workflow_id)).definition.phases
@@ -309,7 +309,9 @@ class SpeculativeExecutor:
         ):
             return
         table = await self.source.chain.operator_table(view.operator_set, view.reference_timestamp)
-        sizes = (len(each.result) + len(each.certificate) for each in certified)
+        sizes = (
+            len(certified_phase.result) + len(certified_phase.certificate) for certified_phase in certified
+        )
         if index in speculative.running_phases or not has_room_for_certificates(
             phase, len(table.operators), sizes
         ):

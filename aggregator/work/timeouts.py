@@ -129,13 +129,13 @@ class TimeoutWork(Work[MissedDeadline]):
     async def _await_quorums(self, roll_call: RollCall) -> None:
         while True:
             held = [
-                (each.hold.terms, each.progress.since)
-                for each in self.missed.values()
-                if each.hold and self._awaits_quorum(each.hold)
+                (missed.hold.terms, missed.progress.since)
+                for missed in self.missed.values()
+                if missed.hold and self._awaits_quorum(missed.hold)
             ]
             await roll_call.probe(held)
             self._release_holds(roll_call)
-            if any(each.hold for each in self.missed.values()):
+            if any(missed.hold for missed in self.missed.values()):
                 await asyncio.sleep(HOLD_POLL_S)
             else:
                 self._has_holds.clear()

@@ -252,14 +252,16 @@ class NatsBus(NatsConnection):
         # Creating an existing consumer returns its state. On a secured bus, nodes may not make a plain state request.
         name = consumer_name(durable, inbox_prefix(self.config))
         own = await self.retry(DurableConsumer(self, stream, durable, subjects, name, notes).create_consumer)
-        found = [own]
+        listeners = [own]
         if not has_credentials(self.config):
             others = await self.retry(partial(self._fetch_consumers, stream, durable))
-            found += [other for other in others if other.name != own.name and _receives_any(other, subjects)]
+            listeners += [
+                other for other in others if other.name != own.name and _receives_any(other, subjects)
+            ]
         return Listeners(
-            sum(consumer.num_waiting or 0 for consumer in found),
-            sum(consumer.delivered.consumer_seq for consumer in found if consumer.delivered),
-            sum(consumer.ack_floor.consumer_seq for consumer in found if consumer.ack_floor),
+            sum(consumer.num_waiting or 0 for consumer in listeners),
+            sum(consumer.delivered.consumer_seq for consumer in listeners if consumer.delivered),
+            sum(consumer.ack_floor.consumer_seq for consumer in listeners if consumer.ack_floor),
         )
 
     async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
@@ -358,10 +360,10 @@ class NatsBus(NatsConnection):
         There can be several after a key rotation, or if an operator runs one agent per AVS. Of those that receive any
         of `subjects`, or else of all, the most recently active one is used.
         """
-        found = await self.retry(partial(self._fetch_consumers, stream, durable))
-        matching = [consumer for consumer in found if _receives_any(consumer, subjects)]
+        consumers = await self.retry(partial(self._fetch_consumers, stream, durable))
+        matching = [consumer for consumer in consumers if _receives_any(consumer, subjects)]
         return max(
-            map(_to_state, matching or found), key=lambda state: state.last or state.since, default=None
+            map(_to_state, matching or consumers), key=lambda state: state.last or state.since, default=None
         )
 
     async def _fetch_consumers(self, stream: str, durable: str) -> list[ConsumerInfo]:
@@ -390,8 +392,8 @@ class NatsBus(NatsConnection):
 
     async def _fetch_consumer(self, stream: str, name: str) -> ConsumerInfo:
         async with self.refusals.raise_on_rejection(consumer_info_subject(stream, name)):
-            found: ConsumerInfo = await self.jetstream.consumer_info(stream, name)
-        return found
+            consumer: ConsumerInfo = await self.jetstream.consumer_info(stream, name)
+        return consumer
 
     async def history_complete_since(self, stream: str) -> float | None:
         """Return the stream's creation time, or the time of its oldest message if the stream is full."""

@@ -65,14 +65,14 @@ class MessageParser(parser.Parser):
         offset = 0
         is_between_messages = not self.buf and self.state == parser.AWAITING_CONTROL_LINE
         while is_between_messages:
-            if found := parser.MSG_RE.match(data, offset):
-                (subject, subscription, _, reply, size) = found.groups()
+            if header := parser.MSG_RE.match(data, offset):
+                (subject, subscription, _, reply, size) = header.groups()
                 header_size = b"0"
-            elif found := parser.HMSG_RE.match(data, offset):
-                subject, subscription, _, reply, header_size, size = found.groups()
+            elif header := parser.HMSG_RE.match(data, offset):
+                subject, subscription, _, reply, header_size, size = header.groups()
             else:
                 break
-            start = found.end()
+            start = header.end()
             body = start + int(header_size)
             end = start + int(size)
             if (
@@ -88,8 +88,12 @@ class MessageParser(parser.Parser):
 
 def parse_status(headers: bytes) -> tuple[str, str]:
     """Return the code and description of a server status message, or two empty strings for other messages."""
-    found = STATUS.match(headers)
-    return ("", "") if found is None else (found[1].decode(), found[2].decode("utf-8", "replace"))
+    status_line = STATUS.match(headers)
+    return (
+        ("", "")
+        if status_line is None
+        else (status_line[1].decode(), status_line[2].decode("utf-8", "replace"))
+    )
 
 
 @dataclass(slots=True, eq=False)

@@ -141,12 +141,12 @@ class NatsStore:
         sequence = 0
         hashed = sha256()
         for _ in range(info.chunks):
-            found = await self._message(
+            message = await self._message(
                 bucket, seq=sequence + 1, next_by_subj=bucket.chunk_subject(info.nuid)
             )
-            if found is None:
+            if message is None:
                 return None  # partly evicted
-            sequence, chunk = found
+            sequence, chunk = message
             if len(data) + len(chunk) > info.size:
                 raise _invalid(f"is larger than the {info.size} bytes that its metadata states")
             data += chunk
@@ -156,12 +156,12 @@ class NatsStore:
         return bytes(data)
 
     async def _object_info(self, bucket: Bucket, digest: bytes) -> _ObjectInfo | None:
-        if (found := await self._message(bucket, last_by_subj=bucket.metadata_subject(digest))) is None:
+        if (message := await self._message(bucket, last_by_subj=bucket.metadata_subject(digest))) is None:
             return None
-        if len(found[1]) > MAX_METADATA_BYTES:
+        if len(message[1]) > MAX_METADATA_BYTES:
             raise _invalid(f"has more than {MAX_METADATA_BYTES} bytes of metadata")
         try:
-            info = _ObjectInfo.model_validate_json(found[1])
+            info = _ObjectInfo.model_validate_json(message[1])
         except ValueError:
             raise _invalid("has malformed metadata") from None
         if (info.options or {}).get("link") is not None:
@@ -190,14 +190,14 @@ class NatsStore:
 
     async def _ensure_bucket(self, bucket: Bucket) -> int:
         """Create the bucket if it is missing. Return its capacity in bytes."""
-        if (found := await self.connection.fetch_stream_info(bucket.stream)) is None:
+        if (stream_info := await self.connection.fetch_stream_info(bucket.stream)) is None:
             return await self._configure_bucket(bucket)
-        capacity: int = found["config"]["max_bytes"]
+        capacity: int = stream_info["config"]["max_bytes"]
         return capacity if capacity > 0 else bucket.max_bytes
 
     async def _configure_bucket(self, bucket: Bucket) -> int:
         """Set the bucket's size and replicas to suit the account and the cluster. Return the capacity in bytes."""
-        found = await self.connection.fetch_stream_info(bucket.stream)
+        stream_info = await self.connection.fetch_stream_info(bucket.stream)
         limits = (await self._request(ACCOUNT_INFO, None))["limits"]
         replicas = min(self.connection.config.replicas or BUCKET_REPLICAS, BUCKET_REPLICAS)
         replicas = replicas if self.connection.client.is_clustered else 1
@@ -215,7 +215,7 @@ class NatsStore:
             "allow_direct": True,
             "num_replicas": replicas,
         }
-        subject = stream_create_subject if found is None else stream_update_subject
+        subject = stream_create_subject if stream_info is None else stream_update_subject
         await self._request(subject(bucket.stream), config)
         return capacity
 

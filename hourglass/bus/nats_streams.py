@@ -101,15 +101,15 @@ class NatsStreams:
         # Read the state first: nodes with read-only permissions, as agents should have, can use existing streams.
         try:
             async with self.refusals.raise_on_rejection(stream_info_subject(spec.name)):
-                found = await jetstream.stream_info(spec.name)
+                stream_info = await jetstream.stream_info(spec.name)
         except nats.js.errors.NotFoundError:
             await self._create(jetstream, spec)
         else:
-            is_on_disk = found.config.storage != StorageType.MEMORY
+            is_on_disk = stream_info.config.storage != StorageType.MEMORY
             if spec.in_memory and is_on_disk and await self._delete(jetstream, spec):
                 await self._create(jetstream, spec)
             else:
-                await self._update(jetstream, spec, found)
+                await self._update(jetstream, spec, stream_info)
 
     async def _delete(self, jetstream: JetStreamContext, spec: StreamSpec) -> bool:
         """Delete the stream. Return False if the node lacks permission or the server lacks memory to recreate it."""

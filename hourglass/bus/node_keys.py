@@ -80,18 +80,18 @@ class Credentials:
     @classmethod
     def read(cls, file: Path) -> "Credentials":
         """Parse a `.creds` file. Raises ConfigError(KEY_UNUSABLE), which never includes the file's contents."""
-        found = CREDENTIALS.search(read_plaintext_secret(file))
+        credentials = CREDENTIALS.search(read_plaintext_secret(file))
         try:
-            if found is None:
+            if credentials is None:
                 raise ValueError
-            nkeys.from_seed(found[2].encode("ascii"))
+            nkeys.from_seed(credentials[2].encode("ascii"))
         except (nkeys.NkeysError, ValueError):
             # No `from error`: the cause may contain the seed.
             detail = f"{file} is not a complete .creds file: it needs a NATS user's JWT and NKEY seed. Create it again."
             raise unusable_key_error(detail) from None
         # Register both values for redaction: they stay in use while a renewal leaves the file incomplete.
-        KNOWN.register(f"the credentials in {file}", [Secret(found[1]), Secret(found[2])])
-        return cls(file, found[1], Seed(found[2]))
+        KNOWN.register(f"the credentials in {file}", [Secret(credentials[1]), Secret(credentials[2])])
+        return cls(file, credentials[1], Seed(credentials[2]))
 
     def renew(self) -> None:
         """Read the file again, and use it if it is complete."""

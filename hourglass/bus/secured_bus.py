@@ -120,10 +120,10 @@ def has_operators(folder: Path) -> bool:
 def _read_node_keys(folder: Path) -> dict[str, str]:
     """Read the current nodes' public keys from `nodes.yaml`."""
     nodes = folder / NODES
-    found = yaml.safe_load(nodes.read_text("utf-8")) if nodes.exists() else {}
-    if not isinstance(found, dict):
+    entries = yaml.safe_load(nodes.read_text("utf-8")) if nodes.exists() else {}
+    if not isinstance(entries, dict):
         raise invalid_config_error(f"{nodes} does not map names to public keys.")
-    return found
+    return entries
 
 
 def _require_overlapping_members(

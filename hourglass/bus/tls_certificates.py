@@ -81,9 +81,9 @@ def issue_server_certificate(
 
 def is_valid_for_hosts(certificate: bytes, hosts: Sequence[str], now: datetime) -> bool:
     """Return True if the certificate is unexpired and covers exactly these hosts."""
-    found = x509.load_pem_x509_certificate(certificate)
-    names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    return set(names) == {_to_general_name(host) for host in hosts} and now < found.not_valid_after_utc
+    parsed = x509.load_pem_x509_certificate(certificate)
+    names = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    return set(names) == {_to_general_name(host) for host in hosts} and now < parsed.not_valid_after_utc
 
 
 def expires_soon(certificate: bytes, now: datetime) -> bool:

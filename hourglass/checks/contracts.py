@@ -244,7 +244,9 @@ class _ContractScanner:
             # Anyone can deploy the earlier contract, so it matters only to those who use it.
             if (deposits := await GasDeposits.of_sponsor(chain, sponsor)).address != GAS_DEPOSITS:
                 (build,) = (
-                    each for each in builds_of(CONTRACT) if each.create2_address() == deposits.address
+                    known_build
+                    for known_build in builds_of(CONTRACT)
+                    if known_build.create2_address() == deposits.address
                 )
                 about = f"GasDeposits of {sponsor} on chain {chain.chain_id}"
                 results.append(_outdated_warning(REPLACED_BUILDS[build], about))

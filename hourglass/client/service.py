@@ -119,8 +119,10 @@ class ServiceMethods(ABC):
         )
         created = await schedules.create(starts, renewal_deposit_wei=renewal_wei)
         return [
-            DeployedSchedule(each.address, each.overview.starts, each.is_new, each.overview.balance_wei)
-            for each in created
+            DeployedSchedule(
+                schedule.address, schedule.overview.starts, schedule.is_new, schedule.overview.balance_wei
+            )
+            for schedule in created
         ]
 
     async def close_service(self, *workflows: Workflow | str, dry_run: bool = False) -> Closing:

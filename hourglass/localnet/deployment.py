@@ -149,33 +149,33 @@ async def deploy_local(
     site, changes = await plan_direct(client, setup, salt=keccak(bytes(table)))
     for change in changes:
         script.add(change)
-    found = site.addresses
-    judge = script.deploy("EquivocationJudge", str(found["state_machine"]), str(registrar), str(table))
+    addresses = site.addresses
+    judge = script.deploy("EquivocationJudge", str(addresses["state_machine"]), str(registrar), str(table))
     script.call(TABLE, table, SETUP_GAS, "setJudge", str(judge))
     _publish_tables(script, table, registrations, max_staleness_s)
     _publish_ecdsa_tables(script, ecdsa_table, registrations, max_staleness_s)
 
     funded = {*aggregators, *(registration.address for registration in registrations)}
     await asyncio.gather(script.run(), *(chain.fund(address, BALANCE_WEI) for address in funded))
-    mark = "0x" + found["state_machine"].rjust(WORD_BYTES, b"\0").hex()
+    mark = "0x" + addresses["state_machine"].rjust(WORD_BYTES, b"\0").hex()
     # The admin acts as the timelock, and is no contract.
-    own = {table, ecdsa_table, registrar, judge, *found.values()} - {admin.address}
+    own = {table, ecdsa_table, registrar, judge, *addresses.values()} - {admin.address}
     await asyncio.gather(
         *(chain.request("anvil_setStorageAt", str(each), NETWORK_SLOT, mark) for each in own)
     )
     return Deployment(
-        found["state_machine"],
-        found["implementation"],
+        addresses["state_machine"],
+        addresses["implementation"],
         table,
         ecdsa_table,
         judge,
-        found.get("fee_vault"),
-        found["deliveries"],
-        found["schedules"],
+        addresses.get("fee_vault"),
+        addresses["deliveries"],
+        addresses["schedules"],
         LOCAL_AVS,
         admin,
-        found["releases"],
-        found["guard"],
+        addresses["releases"],
+        addresses["guard"],
     )
 
 
@@ -369,9 +369,9 @@ class DeploymentScript:
         clock = asyncio.get_running_loop().time
         send_again_at = clock() + RESEND_INTERVAL_S
         while True:
-            found: dict[str, str] | None = await self.chain.request("eth_getTransactionReceipt", tx_hash)
-            if found is not None:
-                return found
+            receipt: dict[str, str] | None = await self.chain.request("eth_getTransactionReceipt", tx_hash)
+            if receipt is not None:
+                return receipt
             if clock() >= send_again_at:
                 # Resend in case anvil lost the transaction. anvil rejects a duplicate that is still in its mempool.
                 with suppress(ChainError):

@@ -305,7 +305,10 @@ async def start_local(
             upstream=plan.upstream,
         )
         if plan.tasks:
-            terms = {deployment.operator_set_id(reference): each for reference, each in plan.tasks.items()}
+            terms = {
+                deployment.operator_set_id(reference): task_terms
+                for reference, task_terms in plan.tasks.items()
+            }
             network.mailbox = await deploy_mailbox(anvil, deployment, terms)
         announce(f"contracts deployed, {len(operator_secrets)} operators registered with their stake")
         if plan.chains > 1:

@@ -108,9 +108,9 @@ class Histogram:
         """Yield the histogram's current values as a metric family."""
         family = HistogramMetricFamily(self.metric.name, self.metric.meaning, labels=self.metric.labels)
         limits = [*(str(float(limit)) for limit in BUCKETS_S), "+Inf"]
-        for labels, found in self._series.items():
-            buckets = list(zip(limits, map(float, accumulate(found.counts)), strict=True))
-            family.add_metric(labels, buckets, found.total_s)
+        for labels, series in self._series.items():
+            buckets = list(zip(limits, map(float, accumulate(series.counts)), strict=True))
+            family.add_metric(labels, buckets, series.total_s)
         yield family
 
 
@@ -221,8 +221,10 @@ class MetricsExporter:
         checks: dict[tuple[str, ...], float] = {
             (name,): float(failure is None) for name, failure in failures.items()
         }
-        found = await LoopThrottle().collect(chain(self._common_metric_families(checks), self.node_metrics()))
-        return [family for family in found if family is not None]
+        families = await LoopThrottle().collect(
+            chain(self._common_metric_families(checks), self.node_metrics())
+        )
+        return [family for family in families if family is not None]
 
     def _common_metric_families(self, checks: Mapping[tuple[str, ...], float]) -> Iterator[Family]:
         common = self.common

@@ -153,7 +153,7 @@ class OtlpTracer:
         clock = time.time() - asyncio.get_running_loop().time()
         # Most spans of one message or phase share their attributes.
         shared = {id(span.attributes): span.attributes for span in spans}
-        attributes = {key: _encode_attributes(each) for key, each in shared.items()}
+        attributes = {key: _encode_attributes(attribute) for key, attribute in shared.items()}
         otlp_spans = [_to_otlp_span(span, attributes[id(span.attributes)], clock) for span in spans]
         resource_spans = ResourceSpans(
             resource=self._node, scope_spans=[ScopeSpans(scope=SCOPE, spans=otlp_spans)]

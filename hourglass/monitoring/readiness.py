@@ -172,13 +172,13 @@ class Readiness:
         A passed check is reused for its `reuse_for_s` seconds, multiplied by `reuse`. Health probes set `reuse` to 0 to
         get fresh results.
         """
-        found = await (self._run_all(reuse) if reuse else self._cached_results.get())
+        results = await (self._run_all(reuse) if reuse else self._cached_results.get())
         reason = self._not_ready_reason()
-        return {"work": None if reason is None else HourglassError(reason), **found}
+        return {"work": None if reason is None else HourglassError(reason), **results}
 
     async def _run_all(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
-        found = await asyncio.gather(*(self._run(check, reuse) for check in self._checks))
-        return {check.name: failure for check, failure in zip(self._checks, found, strict=True)}
+        results = await asyncio.gather(*(self._run(check, reuse) for check in self._checks))
+        return {check.name: failure for check, failure in zip(self._checks, results, strict=True)}
 
     async def _run(self, check: ReadinessCheck, reuse: float) -> HourglassError | None:
         now = asyncio.get_running_loop().time()

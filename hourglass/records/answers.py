@@ -118,11 +118,11 @@ class OperatorResponses:
     @property
     def signers(self) -> dict[SignedResult, frozenset[Address]]:
         """The operators that signed each result."""
-        found: dict[SignedResult, set[Address]] = {}
+        signers_by_result: dict[SignedResult, set[Address]] = {}
         for operator, answer in self.by_operator.items():
             for result in answer.signed:
-                found.setdefault(result, set()).add(operator)
-        return {result: frozenset(operators) for result, operators in found.items()}
+                signers_by_result.setdefault(result, set()).add(operator)
+        return {result: frozenset(operators) for result, operators in signers_by_result.items()}
 
     @property
     def observers(self) -> frozenset[Address]:

@@ -107,14 +107,14 @@ async def read_participation(
     ]
     slots = {attempt.slot for attempt in scorable}
     sets = tuple(sorted({attempt.table.operator_set for attempt in scorable}))
-    found: dict[Message, int] = {}
+    times: dict[Message, int] = {}
     if sets:
         answers = [f"{verb}.{set_token(operator_set)}.>" for operator_set in sets for verb in RESPONSE_VERBS]
         async for message, at in read_messages(bus, requests_filter(sets), answers):
             stripped = strip_message(message)
             if stripped is not None and message_slot(stripped) in slots:
-                found[stripped] = min(int(at * SECOND_MS), found.get(stripped, int(at * SECOND_MS)))
-    return found
+                times[stripped] = min(int(at * SECOND_MS), times.get(stripped, int(at * SECOND_MS)))
+    return times
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,13 +109,13 @@ def signed_results(
     proven: Mapping[Attestation, Digest], messages: Record
 ) -> dict[Address, tuple[SignedResult, ...]]:
     """Return the results that each operator signed, with the time each first appeared on the bus."""
-    found: dict[Address, dict[Digest, SignedResult]] = defaultdict(dict)
+    results: dict[Address, dict[Digest, SignedResult]] = defaultdict(dict)
     for attestation in sorted(proven, key=messages.__getitem__):
         signed = SignedResult(
             proven[attestation], attestation.slot.round, attestation.result, messages[attestation] / SECOND_MS
         )
-        found[attestation.operator].setdefault(signed.digest, signed)
-    return {operator: tuple(signed.values()) for operator, signed in found.items()}
+        results[attestation.operator].setdefault(signed.digest, signed)
+    return {operator: tuple(signed.values()) for operator, signed in results.items()}
 
 
 def first_observations(attempt: PhaseAttempt, messages: Record) -> dict[Address, Observation]:

@@ -264,7 +264,7 @@ class EndedAttemptReader:
 
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(read_one(*arguments)) for arguments in reads]
-        return [found for task in tasks if (found := task.result()) is not None]
+        return [result for task in tasks if (result := task.result()) is not None]
 
 
 def _add_signers(attempt: PhaseAttempt, certificate: AnyCertificate | None) -> PhaseAttempt:

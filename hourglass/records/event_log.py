@@ -93,15 +93,15 @@ class EventLog:
             return self._validate_events(head)
         deployed = await self.chain.start_block()
         self.now = head.timestamp
-        found = list[LoggedEvent]()
+        latest_events = list[LoggedEvent]()
         first = max(since, deployed)
         count = await self.count(head.number)
         started = 0
         read = search_in_ranges(self.chain.events, first, head.number, newest_first=True)
         async for start, events in within_budget(read):
             self.earliest_block_read = start
-            found = [*events, *found]
-            self.events = found
+            latest_events = [*events, *latest_events]
+            self.events = latest_events
             self.events = self._events_excluding(self._missing_start_events())
             started += sum(isinstance(logged.event, WorkflowExecutionStarted) for logged in events)
             self.is_complete = started == count
@@ -111,7 +111,7 @@ class EventLog:
             self.is_cut_short = self.earliest_block_read > first
             self.is_complete = first == deployed and not self.is_cut_short
             if not (self.is_complete or self.is_cut_short):
-                self.events = found
+                self.events = latest_events
                 await self.backfill()
         self._last_block_read = head.number
         return self._validate_events(head)
@@ -212,21 +212,21 @@ class EventLog:
     async def block_timestamp(self, block: BlockNumber) -> ChainTime:
         """Return a block's timestamp. Raises ConfigError(UNKNOWN_NAME) if a reorg has removed the block."""
         if block not in self._times:
-            found = await self.chain.block(block)
-            if found is None:
+            header = await self.chain.block(block)
+            if header is None:
                 raise unknown_name_error(f"Block {block} was removed by a reorg during the read; try again.")
-            self._times[block] = found.timestamp
+            self._times[block] = header.timestamp
         return self._times[block]
 
     # ── Executions ────────────────────────────────────────────────────────────────────────────────────
 
     def executions(self) -> dict[ExecutionId, ExecutionState]:
         """Return each execution's state after applying its events, oldest first. Raises IllegalTransitionError."""
-        found: dict[ExecutionId, ExecutionState] = {}
+        states: dict[ExecutionId, ExecutionState] = {}
         for event in (logged.event for logged in self.events):
             if not isinstance(event, WorkflowRegistered):
-                found[event.execution_id] = apply_event(found.get(event.execution_id), event)
-        return found
+                states[event.execution_id] = apply_event(states.get(event.execution_id), event)
+        return states
 
     def for_executions(self, execution_ids: Collection[ExecutionId]) -> "EventLog":
         """Return a new log that contains only the events of the given executions."""
@@ -238,16 +238,16 @@ class EventLog:
 
     def execution(self, execution_id: ExecutionId) -> ExecutionState:
         """Return the execution's state after applying its events. Raises ConfigError(UNKNOWN_NAME) if it is unknown."""
-        found = self.for_executions({execution_id}).executions()
-        if not found:
+        states = self.for_executions({execution_id}).executions()
+        if not states:
             raise unknown_name_error(f"The chain has no execution 0x{execution_id.hex()}.")
-        return found[execution_id]
+        return states[execution_id]
 
     async def workflow_of(self, execution: ExecutionState) -> RegisteredWorkflow:
         """Fetch the workflow that the execution runs. Raises ChainError."""
-        found = await self.chain.workflow(execution.workflow_id)
-        assert found is not None, "a workflow with an execution is registered"
-        return found
+        workflow = await self.chain.workflow(execution.workflow_id)
+        assert workflow is not None, "a workflow with an execution is registered"
+        return workflow
 
     def workflow_executions(self, workflow_id: WorkflowId) -> list[ExecutionId]:
         """The executions of one version of a workflow, oldest first."""

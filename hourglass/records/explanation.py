@@ -302,9 +302,9 @@ def missing_operators(verdict: Verdict) -> frozenset[Address]:
     # A series reports its misses by tick, and its last tick may have only just opened.
     return frozenset(
         miss.operator
-        for each in (verdict, *verdict.ticks[-2:])
-        for miss in each.misses
-        if miss.operator not in each.signed
+        for checked in (verdict, *verdict.ticks[-2:])
+        for miss in checked.misses
+        if miss.operator not in checked.signed
     )
 
 

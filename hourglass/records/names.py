@@ -177,10 +177,10 @@ def needs_names(text: str) -> bool:
 
 def _is_fit(parameters: Iterable[Parameter]) -> bool:
     return all(
-        each.depth <= MAX_DEPTH
-        and NAME.fullmatch(each.name or "_")
-        and _is_fit(filter(None, (each.item, *each.components)))
-        for each in parameters
+        parameter.depth <= MAX_DEPTH
+        and NAME.fullmatch(parameter.name or "_")
+        and _is_fit(filter(None, (parameter.item, *parameter.components)))
+        for parameter in parameters
     )
 
 

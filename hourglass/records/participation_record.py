@@ -67,10 +67,10 @@ def merge_records(*records: Record) -> dict[Message, int]:
 
 def keep_earliest(messages: Iterable[tuple[Message, int]]) -> dict[Message, int]:
     """Deduplicate messages, keeping the earliest time of each."""
-    found: dict[Message, int] = {}
+    earliest: dict[Message, int] = {}
     for message, at in messages:
-        found[message] = min(at, found.get(message, at))
-    return found
+        earliest[message] = min(at, earliest.get(message, at))
+    return earliest
 
 
 def message_slot(message: Message) -> ObservationSlot:
@@ -94,10 +94,10 @@ def is_speculative(message: Message) -> bool:
 
 def group_by_attempt(record: Record) -> dict[ObservationSlot, dict[Message, int]]:
     """Group a record's messages by phase attempt."""
-    found: dict[ObservationSlot, dict[Message, int]] = {}
+    by_attempt: dict[ObservationSlot, dict[Message, int]] = {}
     for message, at in record.items():
-        found.setdefault(message_slot(message), {})[message] = at
-    return found
+        by_attempt.setdefault(message_slot(message), {})[message] = at
+    return by_attempt
 
 
 # ── As a file ─────────────────────────────────────────────────────────────────────────────────────────

@@ -90,7 +90,9 @@ def _story_columns(gate: Gate, codes: Sequence[str]) -> dict[str, Any]:
         "missed": gate.is_missed(codes),
         "result text": "no alarm" if is_idle else text,
         "calls": list(map(names.describe_call, calls)),
-        "contracts": {str(each): names.contracts[each] for each in addresses if each in names.contracts},
+        "contracts": {
+            str(address): names.contracts[address] for address in addresses if address in names.contracts
+        },
     }
 
 

@@ -152,10 +152,10 @@ class Sources:
         urls = [url for url in self.aggregators if url not in self._silent]
         fetch = partial(fetch_records, "shed", execution_id=slot.execution_id, token=self.token, is_slow=True)
         problems = tuple(
-            Problem(Reason.WORK_SHED.code, Source.AGGREGATOR, each["limit"])
+            Problem(Reason.WORK_SHED.code, Source.AGGREGATOR, record["limit"])
             for records in await asyncio.gather(*(asyncio.to_thread(fetch, url) for url in urls))
-            for each in records or ()
-            if (each["phase"], each["attempt"]) == (slot.phase_index, slot.attempt)
+            for record in records or ()
+            if (record["phase"], record["attempt"]) == (slot.phase_index, slot.attempt)
         )
         return OperatorResponses(aggregator_problems=problems, is_complete=False)
 

@@ -42,10 +42,16 @@ def group_tracebacks(
         failing |= {
             (Address.parse(absence["operator"]), absence["reason"]) for absence in verdict.stream["absent"]
         }
-    latest = {found.operator: found for found in reported if (found.operator, found.code) in failing}
+    latest = {
+        traceback.operator: traceback
+        for traceback in reported
+        if (traceback.operator, traceback.code) in failing
+    }
     groups: dict[tuple[str, str], list[str]] = {}
-    for operator, found in latest.items():
-        groups.setdefault((found.frames, found.exception), []).append(names.get(str(operator), str(operator)))
+    for operator, traceback in latest.items():
+        groups.setdefault((traceback.frames, traceback.exception), []).append(
+            names.get(str(operator), str(operator))
+        )
     common = sorted(groups.items(), key=lambda group: -len(group[1]))[:MAX_TRACEBACKS]
     return [
         {

@@ -67,7 +67,7 @@ class VerdictText:
         """Return the full explanation: the summary sentence, plus sentences about ticks for a CONTINUOUS phase."""
         if self.verdict.stream is not None:
             problems = describe_problems(self.verdict.stream, self.names)
-            sentences = [*(found.text for found in problems), *self._describe_ticks()[:1]]
+            sentences = [*(problem.text for problem in problems), *self._describe_ticks()[:1]]
         else:
             sentences = self._describe_ticks()
         return " ".join([self.summary_sentence(), *sentences, *self._describe_spread()])

@@ -73,7 +73,7 @@ def recorded_attempts(recording: Recording) -> tuple[RecordedAttempt, ...]:
     messages: dict[ObservationSlot, list[RecordedMessage]] = defaultdict(list)
     for recorded in sorted(recording.messages, key=lambda recorded: recorded.at_ms):
         messages[message_slot(recorded.message)].append(recorded)
-    found = []
+    attempts = []
     for events in reconstruct_attempts(recording.events):
         started = events.started
         phase = recording.workflow.definition.phases[started.phase_index]
@@ -102,9 +102,9 @@ def recorded_attempts(recording: Recording) -> tuple[RecordedAttempt, ...]:
             if completed is not None and is_speculative
             else FIRST_SPECULATIVE_ROUND,
         )
-        found.append(RecordedAttempt(events, terms, tuple(messages[slot])))
+        attempts.append(RecordedAttempt(events, terms, tuple(messages[slot])))
     return tuple(
-        sorted(found, key=lambda attempt: (attempt.terms.started_at, attempt.terms.slot.phase_index))
+        sorted(attempts, key=lambda attempt: (attempt.terms.started_at, attempt.terms.slot.phase_index))
     )
 
 

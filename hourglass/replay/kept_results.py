@@ -25,7 +25,7 @@ def is_kept_observation(attempt: RecordedAttempt, result: bytes) -> bool:
     proposed = (
         {message.value}
         if isinstance(message, ShortProposal)
-        else {each.value for each in message.observations}
+        else {observation.value for observation in message.observations}
         for message in messages
         if isinstance(message, Proposal | ShortProposal)
     )

@@ -178,10 +178,14 @@ def _require_quorum_within_tolerance(proposal: Proposal, snapshot: ChainSnapshot
     """Raise `RefusedError` if so many of the proposal's observations are far from the result that no quorum signs."""
     table = snapshot.table
     phase = snapshot.phase
-    distant = {each.operator for each in proposal.observations if find_deviation(phase, each.value, result)}
+    distant = {
+        observation.operator
+        for observation in proposal.observations
+        if find_deviation(phase, observation.value, result)
+    }
     willing = table.weight_of(table.members - distant)
     if distant and not quorum_reached(willing, table.total_weights, phase.consensus_threshold):
-        spread = describe_spread(phase, (each.value for each in proposal.observations))
+        spread = describe_spread(phase, (observation.value for observation in proposal.observations))
         raise RefusedError(Reason.OUTSIDE_TOLERANCE, spread)
 
 

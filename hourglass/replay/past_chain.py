@@ -90,10 +90,10 @@ async def resolve_hashed_payload(payload: bytes, past: HistoricalChain | None) -
     event = decode_event_payload(payload)
     if event is None or not (event.is_by_hash or event.is_retry):
         return None
-    found = None if past is None else await find_starting_event(past.chain, event)
-    if found is None:
+    starting_event = None if past is None else await find_starting_event(past.chain, event)
+    if starting_event is None:
         detail = "The recording has only the hash of the event, or of the retried execution, in its payload"
         raise ChainError(
             Reason.STATE_UNAVAILABLE, f"{detail}: pass --network to read the event from the chain."
         )
-    return encode_full_event_payload(found[0])
+    return encode_full_event_payload(starting_event[0])

@@ -156,25 +156,25 @@ class _VerifiedSignatures:
 
 def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _VerifiedSignatures:
     """Verify observations individually, and verify the attestations of each digest as a batch."""
-    found = _VerifiedSignatures()
+    verified = _VerifiedSignatures()
     table = attempt.terms.table
     signed: dict[Digest, list[tuple[Address, Signature]]] = defaultdict(list)
     for recorded in attempt.messages:
         match recorded.message:
             case Observation() as message if table.index_of(message.operator) is not None:
-                found.observations += 1
+                verified.observations += 1
                 set_key = set_key_of(table, message.operator)
                 if not authenticate_observation(
                     message.observation, message.slot, message.operator_set, message.inputs_hash, set_key
                 ):
-                    found.invalid.append(message.operator)
+                    verified.invalid.append(message.operator)
             case Attestation() as speculative if (
                 speculative.slot.round >= FIRST_SPECULATIVE_ROUND
                 and speculative.reference_timestamp != table.reference_timestamp
             ):
                 pass  # Speculative attestation for a mispredicted table, which the recording may lack.
             case Attestation() as message if table.index_of(message.operator) is not None:
-                found.attestations += 1
+                verified.attestations += 1
                 signed_hash = message_hash(
                     message.slot, message.operator_set, message.inputs_hash, message.result
                 )
@@ -183,14 +183,14 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Verified
                         (message.operator, read_signature(table, message.signature))
                     )
                 except PointError:
-                    found.invalid.append(message.operator)
+                    verified.invalid.append(message.operator)
             case _:
                 pass
     for digest, pairs in signed.items():
         bad = set(find_invalid_signatures(table, digest, pairs, tools.backend, tools.entropy))
-        found.invalid += [pairs[index][0] for index in sorted(bad)]
-        found.valid[digest] |= dict(pair for index, pair in enumerate(pairs) if index not in bad)
-    return found
+        verified.invalid += [pairs[index][0] for index in sorted(bad)]
+        verified.valid[digest] |= dict(pair for index, pair in enumerate(pairs) if index not in bad)
+    return verified
 
 
 def _summarize_signatures(found: _VerifiedSignatures) -> ReplayFinding:
@@ -214,13 +214,13 @@ async def _check_values(attempt: RecordedAttempt, tools: ReplayTools) -> list[Re
     """
     if not attempt.terms.plan.observes:
         return []
-    found = [await _check_value(decided, attempt, tools) for decided in decided_slots(attempt)]
-    ticks = [finding for finding in found[:-1] if finding.verdict is ReplayVerdict.EXACT]
-    others = [finding for finding in found if finding not in ticks]
+    checks = [await _check_value(decided, attempt, tools) for decided in decided_slots(attempt)]
+    ticks = [finding for finding in checks[:-1] if finding.verdict is ReplayVerdict.EXACT]
+    others = [finding for finding in checks if finding not in ticks]
     return (
         [match_finding("ticks", f"{len(ticks)} ticks reduce to their certified values"), *others]
         if ticks
-        else found
+        else checks
     )
 
 

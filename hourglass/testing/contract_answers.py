@@ -170,7 +170,7 @@ def _find_member(address: object, key: Any) -> Overloads | EventSignature:
             )
         return address._abi.find(key)
     declarations = read_declarations(key)
-    if any(each.kind == "function" or each.outputs is not None for each in declarations):
+    if any(declaration.kind == "function" or declaration.outputs is not None for declaration in declarations):
         return Overloads((parse_function_signature(key),))
     if isinstance(address, Contract):
         # The ABI has the return types and the `indexed` marks that the key omits.

@@ -227,14 +227,18 @@ def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:
 
 def _agree_on_keys(phase: Phase[Any], observations: list[Weighed[dict[str, int]]]) -> dict[str, int]:
     needed = quorum_weights(
-        [StakeWeight(sum(each.weight for each in observations))], phase.settings.threshold
+        [StakeWeight(sum(observation.weight for observation in observations))], phase.settings.threshold
     )
     tolerance = None if phase.tolerance is None else phase.tolerance.per_key
     values = {}
-    for key in dict.fromkeys(key for each in observations for key in each.value):
-        reported = [Weighed(each.value[key], each.weight) for each in observations if key in each.value]
-        numbers = [each.value for each in reported]
-        stakes = [each.weight for each in reported]
+    for key in dict.fromkeys(key for observation in observations for key in observation.value):
+        reported = [
+            Weighed(observation.value[key], observation.weight)
+            for observation in observations
+            if key in observation.value
+        ]
+        numbers = [observation.value for observation in reported]
+        stakes = [observation.weight for observation in reported]
         if sum(stakes) < needed[0]:
             continue
         median = stake_weighted_median.reduce(reported)
@@ -251,12 +255,12 @@ def _require_quorum_within_tolerance(
     if phase.tolerance is None:
         return
     has_alarms = phase.result_type.python_type is Found
-    total = sum(each.weight for each in observations)
+    total = sum(observation.weight for observation in observations)
     signing = 0
-    for each in observations:
-        observed = phase.value_type.encode(each.value)
+    for observation in observations:
+        observed = phase.value_type.encode(observation.value)
         if not (has_alarms and is_alarm(observed) != is_alarm(result)):
-            signing += 0 if phase.tolerance.find_deviation(observed, result) else each.weight
+            signing += 0 if phase.tolerance.find_deviation(observed, result) else observation.weight
     if not quorum_reached([StakeWeight(signing)], [StakeWeight(total)], phase.settings.threshold):
         raise ValueError(
             f"no quorum signs {phase.value_type.decode(result)!r}: only {signing} of {total} stake observed a value "

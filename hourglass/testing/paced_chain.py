@@ -66,8 +66,8 @@ class PacedChain:
     def canonical_events(self, first: int, last: int) -> tuple[PacedEvent, ...]:
         """Return the canonical events directly, without simulating or counting an RPC request."""
         numbers = range(first, min(last, self.head_number) + 1)
-        found = (number for number in numbers if self.has_event(number, self._fork_index(number)))
-        return tuple(PacedEvent(BlockNumber(number), self._block_hash(number)) for number in found)
+        event_blocks = (number for number in numbers if self.has_event(number, self._fork_index(number)))
+        return tuple(PacedEvent(BlockNumber(number), self._block_hash(number)) for number in event_blocks)
 
     async def head(self) -> Block:
         """Return the head block after the simulated round trip."""

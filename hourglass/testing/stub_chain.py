@@ -114,11 +114,11 @@ class StubChain:
     async def transaction(self, tx_hash: bytes) -> Transaction:
         """Return a mock transaction. Raises ChainReadError as an agent does."""
         self.budget.count_read()
-        found = find_mock_transaction(self.contracts, tx_hash, self.block)
-        if found is None or found.block > self.block:
+        mined = find_mock_transaction(self.contracts, tx_hash, self.block)
+        if mined is None or mined.block > self.block:
             raise unknown_transaction_error(tx_hash, self.block)
-        self.budget.count_transaction(found)
-        return replace(found, block_hash=self._header(found.block).hash)
+        self.budget.count_transaction(mined)
+        return replace(mined, block_hash=self._header(mined.block).hash)
 
     async def count_recent_blocks(self, seconds: int) -> int:
         """Count the blocks of the last `seconds` seconds."""

@@ -223,10 +223,10 @@ def feed_metric_families(
 ) -> Iterator[Family]:
     """Yield the stream feed metrics of all chains."""
     counted = {
-        str(work.chain.chain_id): Counter(each.state for each in work.running_feeds()) for work in works
+        str(work.chain.chain_id): Counter(feed.state for feed in work.running_feeds()) for work in works
     }
     yield FEEDS.with_samples(
-        {(chain, state): found[state] for chain, found in counted.items() for state in STATES}
+        {(chain, state): counts[state] for chain, counts in counted.items() for state in STATES}
     )
     yield from _gas_deposit_families(works, forecasts or DepositForecasts())
 

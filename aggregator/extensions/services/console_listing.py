@@ -84,11 +84,11 @@ async def _find_executed(data: ConsoleData, query: str) -> dict[ServiceKey, list
     unread = [workflow_id for workflow_id in latest if data.source.known_workflow(workflow_id) is None]
     unread.sort(key=lambda workflow_id: lowered not in names.get(workflow_id, "").lower())
     await data.definitions(islice(unread, MAX_WORKFLOW_READS))
-    found: dict[ServiceKey, list[ExecutionState]] = {}
+    executed: dict[ServiceKey, list[ExecutionState]] = {}
     for run in runs:
         if (workflow := data.source.known_workflow(run.workflow_id)) is not None:
-            found.setdefault(ServiceKey(workflow.creator, workflow.definition.name), []).append(run)
-    return found
+            executed.setdefault(ServiceKey(workflow.creator, workflow.definition.name), []).append(run)
+    return executed
 
 
 def _matches(key: ServiceKey, query: str) -> bool:

@@ -53,8 +53,8 @@ class ServicesExtension(Extension):
             for key, revision in listing.revisions.items()
             if key not in readings or readings[key].revision != revision
         }
-        found = await data.node.workflow_names(list(listing.versions.values()))
-        names = {key: found[version] for key, version in listing.versions.items()}
+        authored = await data.node.workflow_names(list(listing.versions.values()))
+        names = {key: authored[version] for key, version in listing.versions.items()}
         failing = outdated & listing.undelivered
         cards = [
             _choose_card(key, readings.get(key), key in failing, names.get(key, NO_NAMES))

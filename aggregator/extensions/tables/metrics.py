@@ -86,11 +86,13 @@ METRICS = (
 
 def refresh_metric_families(job: RefreshWork | None) -> Iterator[Family]:
     """Yield the metrics. `job` is None if the AVS does not keep its own tables."""
-    funds = {} if job is None else {(str(address),): found for address, found in job.funds.items()}
+    funds = {} if job is None else {(str(address),): funding for address, funding in job.funds.items()}
     sets = {} if job is None else job.sets
-    yield BALANCE.with_samples({labels: found.balance_wei / WEI_PER_ETHER for labels, found in funds.items()})
+    yield BALANCE.with_samples(
+        {labels: funding.balance_wei / WEI_PER_ETHER for labels, funding in funds.items()}
+    )
     yield FUNDED.with_samples(
-        {labels: found.refreshes for labels, found in funds.items() if found.refreshes is not None}
+        {labels: funding.refreshes for labels, funding in funds.items() if funding.refreshes is not None}
     )
     yield FAILING.with_samples(
         {(str(key), tracked.failure.code): 1 for key, tracked in sets.items() if tracked.failure is not None}

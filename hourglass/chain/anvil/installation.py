@@ -36,12 +36,12 @@ def _find_in_node_modules() -> Iterator[str]:
     package = Path(__file__)
     for start in (Path.cwd(), package.parent):
         for folder in (start, *start.parents):
-            for found in sorted(folder.glob("node_modules/@foundry-rs/anvil-*/bin/anvil")):
+            for binary in sorted(folder.glob("node_modules/@foundry-rs/anvil-*/bin/anvil")):
                 installed = package if package.is_relative_to(folder) else None
                 require_trusted_owner(
-                    (folder / "node_modules", found), allow=folder / "node_modules", beside=installed
+                    (folder / "node_modules", binary), allow=folder / "node_modules", beside=installed
                 )
-                yield str(found)
+                yield str(binary)
 
 
 VERSION = "1.7.1"

@@ -202,6 +202,8 @@ async def _check_funds(deployment: AvsDeployment, source: EvmChain) -> AsyncIter
         if not low:
             seen = f"Each account that pays gas has {ETHER.format_amount(LOW_BALANCE_WEI)} or more."
             # This is no warning, because the AVS may serve no feed. Aggregators that do serve one raise an alert.
-            if site is deployment.source and any(balances[each] < HALT_BALANCE_WEI for each in aggregators):
+            if site is deployment.source and any(
+                balances[aggregator] < HALT_BALANCE_WEI for aggregator in aggregators
+            ):
                 seen += f" To halt a feed in a gas spike, an aggregator needs {ETHER.format_amount(HALT_BALANCE_WEI)}."
             yield passes(seen, about=about)

@@ -86,7 +86,7 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
 async def _appointees(deployment: AvsDeployment) -> list[Address]:
     site = deployment.stake
     avs = deployment.avs
-    found = []
+    appointees = []
     controller = site.eigenlayer("permission_controller")
     topics = (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0"))
     for log in await site.history.logs_since(await deployment.first_block(), controller, topics):
@@ -95,8 +95,8 @@ async def _appointees(deployment: AvsDeployment) -> list[Address]:
         if await site.chain.view_or_none(
             load_contract("LocalPermissionController"), controller, "canCall", *asked
         ):
-            found.append(account)
-    return found
+            appointees.append(account)
+    return appointees
 
 
 async def _grade(holders: list[Holder]) -> AsyncIterator[CheckResult]:

@@ -51,7 +51,7 @@ async def check_slashing(deployment: AvsDeployment, key: OperatorSetId) -> Async
 
 async def _share_signer(site: AvsSite, *accounts: Address) -> bool:
     first, second = [
-        {each, *(await site.chain.view_or_none(SAFE, each, "getOwners") or ())} for each in accounts
+        {account, *(await site.chain.view_or_none(SAFE, account, "getOwners") or ())} for account in accounts
     ]
     return not first.isdisjoint(second)
 

@@ -474,7 +474,13 @@ async def read_latest_workflows(chain: EvmChain, history: LogHistory) -> list[Re
 async def read_workflows(chain: EvmChain, history: LogHistory) -> list[RegisteredWorkflow]:
     """Return every version of every registered workflow, oldest first."""
     return list(
-        filter(None, [await chain.workflow(each) for _, each in await _read_registrations(chain, history)])
+        filter(
+            None,
+            [
+                await chain.workflow(workflow_id)
+                for _, workflow_id in await _read_registrations(chain, history)
+            ],
+        )
     )
 
 

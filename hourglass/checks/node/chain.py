@@ -68,10 +68,10 @@ async def probe_endpoint(
             times: list[float] = []
             for _ in range(LATENCY_SAMPLES):
                 sent_at = clock()
-                found = await rpc.request("eth_getBlockByNumber", "latest", False)
+                block = await rpc.request("eth_getBlockByNumber", "latest", False)
                 times.append(clock() - sent_at)
             announces = None if is_http(url) else await _supports_subscriptions(rpc)
-            head = decoding.decode_block(found)
+            head = decoding.decode_block(block)
             lag = None
             try:
                 await check_lag(rpc, head, now, max_lag)

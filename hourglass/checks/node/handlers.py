@@ -133,16 +133,16 @@ async def _find_registered_hashes(
     first = await chain.start_block()
     head = (await chain.head()).number
     read = partial(chain.logs_matching, chain.state_machine, topics)
-    found: set[bytes] = set()
+    hashes: set[bytes] = set()
     oldest = head
     try:
         async with asyncio.timeout(SCAN_TIMEOUT_S):
             async for start, logs in read_in_ranges(read, first, head, newest_first=True):
                 events = (chain.machine.event(list(log.topics), log.data) for log in logs)
-                found |= {fields["definitionHash"] for _, fields in filter(None, events)}
+                hashes |= {fields["definitionHash"] for _, fields in filter(None, events)}
                 oldest = start
-                if wanted <= found:
+                if wanted <= hashes:
                     break
     except TimeoutError:
-        return frozenset(found), oldest
-    return frozenset(found), None
+        return frozenset(hashes), oldest
+    return frozenset(hashes), None

@@ -95,7 +95,7 @@ async def _find_factory_creations(chain: EvmChain, deployer: Address) -> list[Ad
     """
     first = await chain.start_block()
     head = (await chain.head()).number
-    found: list[Address] = []
+    creations: list[Address] = []
     for number in range(first, min(first + NEXT_BLOCKS, head + 1)):
         block = await chain.request("eth_getBlockByNumber", hex(number), True)
         for sent in block["transactions"]:
@@ -105,7 +105,7 @@ async def _find_factory_creations(chain: EvmChain, deployer: Address) -> list[Ad
             ):
                 data = bytes.fromhex(sent["input"].removeprefix("0x"))
                 if bytes(chain.state_machine) in data:
-                    found.append(compute_create2_address(data[SALT_BYTES:], data[:SALT_BYTES]))
-        if len(found) >= len(IDENTIFYING_CALLS):
+                    creations.append(compute_create2_address(data[SALT_BYTES:], data[:SALT_BYTES]))
+        if len(creations) >= len(IDENTIFYING_CALLS):
             break
-    return found
+    return creations

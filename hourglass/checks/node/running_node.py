@@ -67,9 +67,11 @@ def check_own_ticks(streams: Sequence[AgentStream]) -> Iterator[CheckResult]:
 
 def check_streams(streams: Sequence[StreamStatus], names: Mapping[str, str]) -> Iterator[CheckResult]:
     """Yield a warning for each problem of a stream. It is not a failure, because anyone can start a broken stream."""
-    problems = [(stream, found) for stream in streams for found in describe_problems(stream["health"], names)]
-    for stream, found in problems:
-        yield warns(f"The stream of execution {stream['execution']}: {found.text}", found.reason)
+    problems = [
+        (stream, problem) for stream in streams for problem in describe_problems(stream["health"], names)
+    ]
+    for stream, problem in problems:
+        yield warns(f"The stream of execution {stream['execution']}: {problem.text}", problem.reason)
     if streams and not problems:
         yield passes("No stream is stalled, lacks a key or misses an operator.")
 

@@ -47,7 +47,9 @@ async def roles(context: Context) -> None:
     kinds = {
         account: await describe_account(chain, account) for account in {account for _, account in holders}
     }
-    rows = [{"role": role_name(role), "account": str(each), "kind": kinds[each]} for role, each in holders]
+    rows = [
+        {"role": role_name(role), "account": str(holder), "kind": kinds[holder]} for role, holder in holders
+    ]
     context.print_rows("", sorted(rows, key=lambda row: row["role"]))
 
 

@@ -177,7 +177,7 @@ async def status(
         }
 
     rows = await on_every_chain(context, chain, step)
-    proposals = [{"chain": row["chain"], **each} for row in rows for each in row.get("proposals", ())]
+    proposals = [{"chain": row["chain"], **proposal} for row in rows for proposal in row.get("proposals", ())]
     if context.output is not Format.json:
         title = "Pending proposals: veto with `hourglass guardian veto POLICY`"
         context.print_rows(title if proposals else "", proposals)
@@ -188,8 +188,8 @@ async def status(
 async def _read_proposals(history: LogHistory, guardian: Address, since: str, ignored: set[str]) -> list[Row]:
     head = await history.chain.head()
     first = await first_block_since(history.chain, head, parse_since(since, head.timestamp))
-    found = await find_proposals(history, guardian, first, head.timestamp)
-    if not (proposals := [each for each in found if str(each.policy) not in ignored]):
+    all_proposals = await find_proposals(history, guardian, first, head.timestamp)
+    if not (proposals := [candidate for candidate in all_proposals if str(candidate.policy) not in ignored]):
         await require_complete_view(history.chain, first)
     return [
         {

@@ -122,12 +122,12 @@ async def cancel(
 
 async def _timelocks(site: AdminSite, given: str | None, history: LogHistory) -> AsyncIterator[Timelock]:
     """Yield the given timelock, or else the chain's timelocks. Raises ConfigError if there is none."""
-    found: set[Address] = set()
+    timelocks: set[Address] = set()
     async for account in _candidates(site, given, history):
-        if account not in found and (timelock := await Timelock.find(site.chain, account)):
-            found.add(account)
+        if account not in timelocks and (timelock := await Timelock.find(site.chain, account)):
+            timelocks.add(account)
             yield timelock
-    if not found:
+    if not timelocks:
         raise invalid_config_error(
             f"{given} is not a timelock on chain {site.chain.chain_id}."
             if given

@@ -12,7 +12,9 @@ def fetch_reports(kind: str, network: NetworkConfig, execution_id: ExecutionId) 
     """Fetch one section of an execution's records, such as "approvals", from every aggregator that responds."""
     token = read_access_token(network)
     return [
-        each for url in network.aggregators for each in fetch_records(kind, url, execution_id, token) or ()
+        record
+        for url in network.aggregators
+        for record in fetch_records(kind, url, execution_id, token) or ()
     ]
 
 

@@ -260,17 +260,17 @@ async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Addr
     """
     if text.startswith("0x"):
         raw = try_decode_word(text)
-        found = None if raw is None else await chain.workflow(WorkflowId(raw))
+        workflow = None if raw is None else await chain.workflow(WorkflowId(raw))
         missing = f"No workflow has the id {text}."
     else:
         creator_address = creator()
-        found = await chain.latest_workflow(creator_address, text)
+        workflow = await chain.latest_workflow(creator_address, text)
         missing = (
             f"{creator_address} has registered no workflow {text!r}. For another account, pass --creator."
         )
-    if found is None:
+    if workflow is None:
         raise unknown_name_error(missing)
-    return found
+    return workflow
 
 
 async def require_latest_workflow(chain: "Chain", creator: Address, name: str) -> RegisteredWorkflow:

@@ -41,8 +41,8 @@ EXECUTION_STARTED_EVENT = "WorkflowExecutionStarted(bytes32,bytes32,address,byte
 def complete_operators(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete operator names from the network file."""
     names = _read_network_file(ctx).get("names")
-    found = map(str, names.values()) if isinstance(names, dict) else ()
-    return [name for name in found if name.startswith(incomplete) and SHELL_SAFE_PATTERN.fullmatch(name)]
+    candidates = map(str, names.values()) if isinstance(names, dict) else ()
+    return [name for name in candidates if name.startswith(incomplete) and SHELL_SAFE_PATTERN.fullmatch(name)]
 
 
 def complete_executions(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -51,13 +51,13 @@ def complete_executions(ctx: typer.Context, incomplete: str) -> list[str]:
     if chain is None or not "0x".startswith(incomplete[:2]):
         return []
     try:
-        found = _fetch_recent_executions(chain)[:MAX_EXECUTIONS]
+        executions = _fetch_recent_executions(chain)[:MAX_EXECUTIONS]
     except (OSError, ValueError, LookupError, TypeError, AttributeError):
         # The endpoint timed out or returned an invalid response, so there are no candidates.
         return []
     return [
         execution_id
-        for execution_id in map(str, found)
+        for execution_id in map(str, executions)
         if execution_id.startswith(incomplete) and SHELL_SAFE_PATTERN.fullmatch(execution_id)
     ]
 
@@ -71,12 +71,12 @@ def complete_workflows(incomplete: str) -> list[str]:
     """Complete FILE.py:NAME for every workflow in the matching files and directories."""
     partial_path = Path(incomplete)
     folder = partial_path if incomplete.endswith("/") or not incomplete else partial_path.parent
-    found = (
+    candidates = (
         f"{path}:{name}"
         for path in _python_files(folder, "" if folder == partial_path else partial_path.name)
         for name in _find_workflow_names(path)
     )
-    return sorted(candidate for candidate in found if SHELL_SAFE_PATTERN.fullmatch(candidate))
+    return sorted(candidate for candidate in candidates if SHELL_SAFE_PATTERN.fullmatch(candidate))
 
 
 def _read_network_file(ctx: typer.Context, require_trust: bool = False) -> Mapping[str, Any]:

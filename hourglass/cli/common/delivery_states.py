@@ -169,10 +169,10 @@ async def read_delivery_states(
             number = number or await deliveries.get_execution_number(execution_id)
             is_delivered = await deliveries.is_delivered(workflow, phase, number)
             states[phase] = DeliveryState(consumer.account, is_delivered)
-            if is_delivered and (found := await _find_delivery(deliveries, execution_id, phase, block)):
-                at = await log.block_timestamp(found.block)
+            if is_delivered and (delivery := await _find_delivery(deliveries, execution_id, phase, block)):
+                at = await log.block_timestamp(delivery.block)
                 states[phase] = replace(
-                    states[phase], transaction=f"0x{found.tx_hash.hex()}", delivered_at=at
+                    states[phase], transaction=f"0x{delivery.tx_hash.hex()}", delivered_at=at
                 )
     if not all(state.is_delivered for state in states.values()):
         for report in await asyncio.to_thread(fetch_delivery_reports, network, execution_id):
@@ -262,8 +262,8 @@ async def _read_cross_chain_states(
                 state = DeliveryState(consumer.account, False, chain_id=remote.chain_id)
                 try:
                     if await is_delivery_complete(reports, remote, workflow, phase, number):
-                        found = await _find_delivery(remote, execution_id, phase, None)
-                        transaction = "" if found is None else f"0x{found.tx_hash.hex()}"
+                        delivery = await _find_delivery(remote, execution_id, phase, None)
+                        transaction = "" if delivery is None else f"0x{delivery.tx_hash.hex()}"
                         state = replace(state, is_delivered=True, transaction=transaction)
                     else:
                         left = max(0, completed - await last_final_block(chain, confirmations, head_block))
@@ -332,9 +332,9 @@ def _fetch_cross_chain_reports(
 
     If several aggregators report on the same delivery, a report with an error is preferred.
     """
-    found: dict[tuple[int, int], dict[str, Any]] = {}
+    reports: dict[tuple[int, int], dict[str, Any]] = {}
     for report in fetch_reports("remote_deliveries", network, execution_id):
         key = report["phase"], report["chain_id"]
-        if key not in found or report["error"]:
-            found[key] = report
-    return found
+        if key not in reports or report["error"]:
+            reports[key] = report
+    return reports

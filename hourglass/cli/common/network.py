@@ -47,13 +47,13 @@ NetworkOrNone = Annotated[
 
 def find_network(path: Path | None) -> Path:
     """Return `path`, or search the current directory and its parents. Raises ConfigError if no file is found."""
-    found = path if path is not None else _discover_network_file()
-    if found is None:
+    network_file = path if path is not None else _discover_network_file()
+    if network_file is None:
         raise invalid_config_error(
             "There is no network file: start a local network with `hourglass dev`, or give --network FILE, or set "
             f"{NETWORK_ENV_VAR} (now {os.environ.get(NETWORK_ENV_VAR, 'not set')})."
         )
-    return found
+    return network_file
 
 
 def load_network(path: Path | None) -> "NetworkConfig":

@@ -42,14 +42,14 @@ class _SchemaGenerator(GenerateJsonSchema):
         return False
 
     def model_schema(self, schema: core_schema.ModelSchema) -> JsonSchemaValue:
-        found = super().model_schema(schema)
+        json_schema = super().model_schema(schema)
         model = schema["cls"]
-        found.pop("title", None)
-        found["description"] = collapse_to_one_line(model.__doc__)
+        json_schema.pop("title", None)
+        json_schema["description"] = collapse_to_one_line(model.__doc__)
         for name, description in setting_descriptions(model).items():
-            if name in found["properties"]:
-                found["properties"][name]["description"] = description
-        return found
+            if name in json_schema["properties"]:
+                json_schema["properties"][name]["description"] = description
+        return json_schema
 
 
 def attribute_docstrings(owner: ModuleType | type) -> dict[str, str]:

@@ -55,12 +55,14 @@ class ConsumedWorkflow:
     async def choose_decimals(self, context: Context, given: int) -> int:
         """Return the decimals of a feed without a policy, which accepts any phase. Raises ConfigError, ChainError."""
         if self.spec:
-            found = {phase.decimals for phase in load_workflow(self.spec).phases if phase.name in self.phases}
+            phase_decimals = {
+                phase.decimals for phase in load_workflow(self.spec).phases if phase.name in self.phases
+            }
         else:
             latest = await (await context.chain()).latest_workflow(self.creator, self.name)
-            found = set(map(decimals_of, latest.definition.phases if latest else ()))
-        stated = sorted(each for each in found if each is not None)
-        if not stated or (given is not DEFAULT_DECIMALS and found & {given, None}):
+            phase_decimals = set(map(decimals_of, latest.definition.phases if latest else ()))
+        stated = sorted(decimals for decimals in phase_decimals if decimals is not None)
+        if not stated or (given is not DEFAULT_DECIMALS and phase_decimals & {given, None}):
             return given
         if given is DEFAULT_DECIMALS and len(stated) == 1:
             return stated[0]

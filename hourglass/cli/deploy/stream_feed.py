@@ -225,11 +225,11 @@ async def key_adapter(
     payer = await context.payer(on_chain)
     rows = [
         {
-            "key": each.key,
-            "adapter": str(each.address),
-            "price id": "0x" + each.id.hex(),
-            "gas used": each.gas_used,
+            "key": adapter.key,
+            "adapter": str(adapter.address),
+            "price id": "0x" + adapter.id.hex(),
+            "gas used": adapter.gas_used,
         }
-        for each in await deploy_key_adapters(payer, address, chosen)
+        for adapter in await deploy_key_adapters(payer, address, chosen)
     ]
     context.print_rows("", rows)

@@ -124,16 +124,16 @@ async def _explain_timed_out_attempts(
     execution = attempt_filter.execution
     async with open_records(network, files, execution) as (chain, log, sources):
         if execution is None:
-            found, searched_since = await _find_latest_timeouts(chain, log, network, attempt_filter)
+            timeouts, searched_since = await _find_latest_timeouts(chain, log, network, attempt_filter)
         else:
             task = await find_task_attempt(chain, network, execution)
             if task is not None:
                 is_late = task.status is PhaseStatus.TIMED_OUT
                 return [await sources.build_verdict(task)] if is_late else [], None
             await log.read_execution(execution)
-            found = find_timed_out_attempts(log, [log.execution(execution).execution_id])
+            timeouts = find_timed_out_attempts(log, [log.execution(execution).execution_id])
             searched_since = None
-        attempts = await latest_attempts(log, found, attempt_filter.limit)
+        attempts = await latest_attempts(log, timeouts, attempt_filter.limit)
         if execution is None:
             sources.logs = read_logs(files, [attempt.slot.execution_id for attempt in attempts])
         latest = {

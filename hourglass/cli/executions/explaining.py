@@ -128,7 +128,7 @@ def find_lost_phase(
     """Return the first failure that cost a completed execution a result, if the main `cause` is no failure."""
     if status is not ExecutionStatus.COMPLETED or _has_failed(status, cause):
         return None
-    return next((each.explanation for each in failures if each.is_given_up), None)
+    return next((failure.explanation for failure in failures if failure.is_given_up), None)
 
 
 def failure_to_json(failure: PhaseFailure) -> dict[str, Any]:
@@ -251,7 +251,9 @@ async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -
     states = [state for own in (story.deliveries or {}).values() for state in own]
     is_event = decode_event_payload(execution.payload) is not None
     pending = [state for state in states if state.is_pending]
-    if is_event and (stuck := next((each for each in pending if each.error.startswith("the call ")), None)):
+    if is_event and (
+        stuck := next((delivery for delivery in pending if delivery.error.startswith("the call ")), None)
+    ):
         if len(pending) > 1 or any(state.is_delivered for state in states):
             return {
                 "advice": f"{REVERT_ADVICE} Another result has acted or can act, so do the remaining work by hand."
@@ -292,7 +294,7 @@ async def _delivers_only_calls(chain: EvmChain, story: Story) -> bool:
     """Return True if every result for a consumer is calls for a forwarder, which a retry keeps. Raises ChainError."""
     delivering = {index: states for index, states in (story.deliveries or {}).items() if states}
     results = (story.execution.phase(PhaseIndex(index)).completed for index in delivering)
-    if any(each and each.result and not holds_calls(each.result) for each in results):
+    if any(completed and completed.result and not holds_calls(completed.result) for completed in results):
         return False
     local = {state.consumer for states in delivering.values() for state in states if state.chain_id is None}
     return await find_forwarders(chain, sorted(local)) == local

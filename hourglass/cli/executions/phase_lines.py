@@ -58,5 +58,5 @@ def tell_story(rows: Sequence[Row]) -> list[str]:
             lines.append(f"{name}: skipped{where}, because {parts[0]}")
         else:
             lines.append(f"{name}: {'; '.join(filter(None, parts))}{where * has_ended}")
-        lines += [f"{name}: {describe_delivery(each)}" for each in row.get("deliveries", ())]
+        lines += [f"{name}: {describe_delivery(delivery)}" for delivery in row.get("deliveries", ())]
     return list(filter(None, (*lines, describe_contracts(rows))))

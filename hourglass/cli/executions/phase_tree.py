@@ -102,7 +102,7 @@ def _format_details(row: Mapping[str, Any]) -> list[Text]:
     if row["ticks"]:
         lines.append(Text(f"ticks {row['ticks']}"))
     for line in problems:
-        is_routine = not has_failed and any(each in line for each in ROUTINE)
+        is_routine = not has_failed and any(phrase in line for phrase in ROUTINE)
         lines.append(Text(line, style="dim" if is_routine else "red"))
     if row["result text"]:
         lines.append(Text(f"result {describe_result(row)}"))

@@ -97,7 +97,9 @@ async def _open_monitor(context: Context, workflow: str | None, creator: str | N
     services = [] if project is None else list_declared_services(project, network)
     if workflow is not None:
         # Somebody who asks about a service by name expects it to run.
-        services = [each for each in services if each.name == workflow] or [DeclaredService(workflow, 1)]
+        services = [service for service in services if service.name == workflow] or [
+            DeclaredService(workflow, 1)
+        ]
     stack = await context.enter_resource(AsyncExitStack())
     account = parse_address_argument(creator) if creator else None
     return ServiceMonitor(
@@ -134,19 +136,19 @@ async def check_services(
     while True:
         summary = [
             (
-                each.state,
-                each.last_effect and each.last_effect.at,
-                [problem.reason for problem in each.problems],
-                each.events and len(each.events.with_outcome(EventOutcome.LOST)),
+                verdict.state,
+                verdict.last_effect and verdict.last_effect.at,
+                [problem.reason for problem in verdict.problems],
+                verdict.events and len(verdict.events.with_outcome(EventOutcome.LOST)),
             )
-            for each in verdicts
+            for verdict in verdicts
         ]
         if summary != shown:
             shown = summary
             _print(verdicts, context.output, watch)
         if not watch:
             raise typer.Exit(
-                Exit.FAILED if any(each.state.needs_attention for each in verdicts) else Exit.FINE
+                Exit.FAILED if any(verdict.state.needs_attention for verdict in verdicts) else Exit.FINE
             )
         if webhook is not None:
             alerts.evaluate(verdicts, time.time())
@@ -161,7 +163,7 @@ async def check_services(
 def _print(verdicts: Sequence[ServiceHealth], output: Format, watch: bool) -> None:
     if output is Format.json:
         typer.echo(
-            redact_json(json.dumps([each.to_json() for each in verdicts], indent=None if watch else 2))
+            redact_json(json.dumps([verdict.to_json() for verdict in verdicts], indent=None if watch else 2))
         )
     else:
         typer.echo((f"{format_time(int(time.time()))}\n" if watch else "") + format_services(verdicts))

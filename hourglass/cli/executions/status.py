@@ -327,8 +327,8 @@ async def _list_executions(
         await log.read_since(await find_block_at_time(log.chain, execution_filter.since))
     else:
         await log.read_latest(is_enough)
-    found = await list_executions(log, execution_filter)
-    shown, cursor = next_page(found, log, position, filters.limit)
+    listed = await list_executions(log, execution_filter)
+    shown, cursor = next_page(listed, log, position, filters.limit)
     executions = [summary.execution for summary in shown if summary.execution.payload]
     events = await names().describe_events(executions) if executions else {}
     rows = []
@@ -340,7 +340,9 @@ async def _list_executions(
         full_rows = [row | {"result": summary.result} for summary, row in zip(shown, rows, strict=True)]
         rows = with_cursor(full_rows, cursor)
     is_complete = log.is_complete or since is not None
-    title = f"{len(rows)} of {len(found)} executions" if is_complete else f"The latest {len(rows)} executions"
+    title = (
+        f"{len(rows)} of {len(listed)} executions" if is_complete else f"The latest {len(rows)} executions"
+    )
     if log.is_cut_short:
         title = f"{len(rows)} executions since block {log.earliest_block_read:,}. Run again to search further back"
     return title, "", rows

@@ -60,7 +60,7 @@ async def why(
 
 
 def _print_tracebacks(tracebacks: Iterable[Mapping[str, Any]]) -> None:
-    for found in tracebacks:
-        print_wrapped(f"Traceback of {', '.join(found['operators'])} (most recent call last):")
-        for line in (*found["frames"], *found["exception"].splitlines()):
+    for traceback in tracebacks:
+        print_wrapped(f"Traceback of {', '.join(traceback['operators'])} (most recent call last):")
+        for line in (*traceback["frames"], *traceback["exception"].splitlines()):
             print_wrapped(f"  {line}")

@@ -189,16 +189,17 @@ async def claim(
             vaults = await find_all_vaults(chain, vault)
         else:
             vaults = [await find_paid_vault(chain, vault, execution_id)]
-        for found in vaults:
-            if isinstance(found, AtCostVault):
+        for open_vault in vaults:
+            if isinstance(open_vault, AtCostVault):
                 pending += [
-                    (found, share) for share in await find_pending_shares(found, operator_address, first)
+                    (open_vault, share)
+                    for share in await find_pending_shares(open_vault, operator_address, first)
                 ]
             elif execution_id is None:
-                unclaimed = await find_unclaimed(found, operator_address, first)
+                unclaimed = await find_unclaimed(open_vault, operator_address, first)
                 claims += decline_unprofitable(unclaimed, gas_price_wei)
             else:
-                claims += await _find_claims(PhaseShares(found, execution_id, operator_address), phase)
+                claims += await _find_claims(PhaseShares(open_vault, execution_id, operator_address), phase)
     rows = [
         claim.as_row() if execution else {"execution": f"0x{claim.execution.hex()}"} | claim.as_row()
         for claim in await collect(payer, claims, gas_price_wei)
@@ -208,7 +209,7 @@ async def claim(
             share, await pay_if_overdue(payer, at_cost, share, 0 if execution else gas_price_wei)
         )
         rows.append(row if execution else {"execution": ""} | row)
-    if any(isinstance(found, AtCostVault) for found in vaults):
+    if any(isinstance(open_vault, AtCostVault) for open_vault in vaults):
         print_note("Aggregators send the pay for each operator table weekly, so it needs no claim.")
     if not rows:
         print_note(f"{operator_address} has no unclaimed shares.")
@@ -249,8 +250,8 @@ async def bill(context: Context, execution: ExecutionArgument, vault: VaultOptio
     """
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(await context.chain(), vault, execution_id, context.output)
-        fields = await found.summary()
+        execution_bill = await _find_bill(await context.chain(), vault, execution_id, context.output)
+        fields = await execution_bill.summary()
     context.show_record(fields)
 
 
@@ -263,15 +264,15 @@ async def ticks(context: Context, execution: ExecutionArgument, vault: VaultOpti
     """
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(await context.chain(), vault, execution_id, context.output)
-        rows = await found.operator_rows()
-    if rows and context.output is Format.json and not isinstance(found, StreamBill):
+        bill = await _find_bill(await context.chain(), vault, execution_id, context.output)
+        rows = await bill.operator_rows()
+    if rows and context.output is Format.json and not isinstance(bill, StreamBill):
         print_warning(
             "This vault records no attendance for a stream, so `missed` is 0 even for an absent operator. To see "
             "absences, run `hourglass operator score`."
         )
     context.print_rows(
-        "Settled ticks" if isinstance(found, StreamBill) else "Ticks, and pay before absences", rows
+        "Settled ticks" if isinstance(bill, StreamBill) else "Ticks, and pay before absences", rows
     )
 
 
@@ -287,8 +288,8 @@ async def refund(context: AccountContext, execution: ExecutionArgument, vault: V
     execution_id = parse_execution_id(execution)
     payer = await context.payer()
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(payer.chain, vault, execution_id, context.output)
-    rows = await refund_stream(payer, found) if isinstance(found, StreamBill) else await found.refund(payer)
+        bill = await _find_bill(payer.chain, vault, execution_id, context.output)
+    rows = await refund_stream(payer, bill) if isinstance(bill, StreamBill) else await bill.refund(payer)
     if not rows:
         print_note(
             "Everything has been refunded. The payer collects any credit with `hourglass fees withdraw`."

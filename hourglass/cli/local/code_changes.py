@@ -171,7 +171,9 @@ class ReloadWatcher:
         report: dict[str, Any] = json.loads(stdout) if stdout else {"phases": [], "starts": 0}
         phases = report["phases"]
         rules = {
-            each["text"]: each["rule"] for part in (report, *phases) for each in part.get("findings", ())
+            reported_finding["text"]: reported_finding["rule"]
+            for part in (report, *phases)
+            for reported_finding in part.get("findings", ())
         }
         for text, rule in rules.items():
             if rule in (*RULE_NAMES, *CONTRACT_RULES, "invalid_project"):

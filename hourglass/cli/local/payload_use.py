@@ -25,11 +25,11 @@ def reads_payload(workflow: Workflow) -> bool:
         names = code_names(function.__code__)
         if names & PAYLOAD_NAMES:
             return True
-        found = [*map(function.__globals__.get, names)]
+        referenced = [*map(function.__globals__.get, names)]
         for cell in function.__closure__ or ():
             with suppress(ValueError):  # The variable has no value yet.
-                found.append(cell.cell_contents)
-        waiting += [value for value in found if not _is_ours(value)]
+                referenced.append(cell.cell_contents)
+        waiting += [value for value in referenced if not _is_ours(value)]
     return False
 
 

@@ -134,7 +134,7 @@ class Parties:
         source = self.rehearsal.chains[0]
         plan = self.plan
         chains = list(self.rehearsal.chains[: plan.chains])
-        for chain_id in set(plan.declared_chains).difference(each.chain_id for each in chains):
+        for chain_id in set(plan.declared_chains).difference(own_chain.chain_id for own_chain in chains):
             chains.append(await self.stack.enter_async_context(Anvil.start(chain_id=chain_id)))
             await chains[-1].copy_from(source)
         for chain in chains[1:]:

@@ -80,7 +80,7 @@ async def run_rehearsal(
         chains = await parties.start_nodes()
         async with supervise(chains, bus, parties.nodes, warn), asyncio.TaskGroup() as group:
             mining = group.create_task(rehearsal.keep_running(print_note, 0))
-            logs = {each.name: (each.log, 0) for each in parties.nodes}
+            logs = {node.name: (node.log, 0) for node in parties.nodes}
             group.create_task(print_handler_output(logs, print_handler_text))
             stack.enter_context(link_network_file(parties.network_file))
             deposits_wei = await _publish(parties, project)
@@ -180,14 +180,14 @@ async def await_effects(
         await asyncio.sleep(POLL_S)
         has_ended = story.done()
         healths = await monitor.read()
-        is_blocked = any(each.state is ServiceState.UNHEALTHY for each in healths)
+        is_blocked = any(health.state is ServiceState.UNHEALTHY for health in healths)
         blocked_at = min(blocked_at, clock()) if is_blocked else inf
         # A failing first phase counts as a problem only after a while, and its timeout bounds this wait.
         is_starting = any(
-            f.kind == "locked" for each in healths if not each.last_check for f in each.funds or ()
+            f.kind == "locked" for health in healths if not health.last_check for f in health.funds or ()
         )
         ended_at = min(ended_at, clock()) if has_ended and not is_starting else inf
-        has_acted = all(each.last_effect or each.state is ServiceState.IDLE for each in healths)
+        has_acted = all(health.last_effect or health.state is ServiceState.IDLE for health in healths)
         is_decided = has_ended and ((has_acted and not is_blocked) or story.exception())
         if is_decided or clock() > min(blocked_at, ended_at) + patience_s:
             return healths
@@ -203,14 +203,15 @@ async def _report(
             out.print(f"  {label:16} {text}", soft_wrap=True)
     failure = story.exception() if story.done() else None
     blocked = [
-        each
-        for each in healths
-        if each.state is ServiceState.UNHEALTHY or (each.state.needs_attention and not each.last_effect)
+        service_health
+        for service_health in healths
+        if service_health.state is ServiceState.UNHEALTHY
+        or (service_health.state.needs_attention and not service_health.last_effect)
     ]
     if not (failure or blocked):
         return
     # The network ends with this command, so the user could not follow this advice.
-    advice = " ".join(problem.advice for each in healths for problem in each.problems)
+    advice = " ".join(problem.advice for service_health in healths for problem in service_health.problems)
     for line in dict.fromkeys(re.findall(r"`hourglass (why 0x\w+)`", advice)):
         out.print((await parties.run("author", line, project.folder, tuple(Exit)))[0], soft_wrap=True)
     warn(

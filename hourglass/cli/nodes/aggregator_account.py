@@ -80,13 +80,13 @@ def _show_deposits(deposits: Sequence[StaleDeposit], output: Format) -> object:
     if output is Format.json:
         return [
             {
-                "chain id": each.chain_id,
-                "sponsor": str(each.sponsor),
-                "pays other aggregators": each.pays_others,
+                "chain id": deposit.chain_id,
+                "sponsor": str(deposit.sponsor),
+                "pays other aggregators": deposit.pays_others,
             }
-            for each in deposits
+            for deposit in deposits
         ]
     return "\n".join(
-        f"{each.sponsor} on chain {each.chain_id} pays {'' if each.pays_others else 'only '}the old account."
-        for each in deposits
+        f"{deposit.sponsor} on chain {deposit.chain_id} pays {'' if deposit.pays_others else 'only '}the old account."
+        for deposit in deposits
     )

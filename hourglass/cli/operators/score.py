@@ -165,14 +165,14 @@ async def _read_ended_attempts(
     await log.read_since(await find_block_at_time(chain, ChainTime(since - MAX_TIMEOUT_S)))
     ended = EndedAttemptReader(chain, log, since)
     if workflow is not None:
-        found = await ended.phases(await find_versions(chain, network, *workflow))
+        attempts = await ended.phases(await find_versions(chain, network, *workflow))
     else:
-        found = await ended.phases(None)
+        attempts = await ended.phases(None)
         mailbox = await open_mailbox(chain, network.chain)
-        found += [] if mailbox is None else await ended.read_task_attempts(mailbox)
+        attempts += [] if mailbox is None else await ended.read_task_attempts(mailbox)
     for (operator_set, reason), number in ended.unreadable.items():
         print_note(f"Skipped {number} phase attempts of operator set {operator_set}. {reason.summary}")
-    return found
+    return attempts
 
 
 def _matches_operator_set(part: Participation, operator_set: str | None) -> bool:

@@ -366,16 +366,16 @@ def _call_fields(claim: Signable) -> dict[str, Any]:
 
 def _select(findings: Findings, submission: str, message_hash: str | None) -> SignedValue:
     """Return the only value, or the one with this hash. An alarm usually shares a transaction with its action."""
-    found = list(findings.values.values())
+    values = list(findings.values.values())
     failures = findings.failures
-    if failures and not found and isinstance(failures[0], HourglassError):
+    if failures and not values and isinstance(failures[0], HourglassError):
         raise failures[0]
-    by_hash = {"0x" + signed.claim.message_hash.hex(): signed for signed in found}
-    if message_hash is None and len(found) == 1 and not failures:
-        return found[0]
+    by_hash = {"0x" + signed.claim.message_hash.hex(): signed for signed in values}
+    if message_hash is None and len(values) == 1 and not failures:
+        return values[0]
     if message_hash is not None and message_hash.lower() in by_hash:
         return by_hash[message_hash.lower()]
-    detail = f"{submission} holds {len(found)} valid certificates of this network."
+    detail = f"{submission} holds {len(values)} valid certificates of this network."
     if failures:
         detail += f" Another call in it could not be checked ({failures[0]})."
     hint = (
@@ -383,7 +383,7 @@ def _select(findings: Findings, submission: str, message_hash: str | None) -> Si
         "`debug_traceTransaction`. A file may also hold a single call from a trace, followed by the "
         "`verifyCertificate` call that it made."
     )
-    if found:
+    if values:
         hint = "Select one with --message-hash: " + "; ".join(
             f"{text} ({_describe(signed)})" for text, signed in by_hash.items()
         )

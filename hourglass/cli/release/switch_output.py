@@ -90,7 +90,9 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
         "owner can take": None
         if switch.declared.exposure is None
         else _exposure_fields(switch.declared.exposure),
-        "blockers": [{"detail": each.detail, "commands": list(each.commands)} for each in switch.blockers],
+        "blockers": [
+            {"detail": blocker.detail, "commands": list(blocker.commands)} for blocker in switch.blockers
+        ],
         "started": [f"0x{execution.hex()}" for execution in switch.declared.started],
     }
 

@@ -275,7 +275,7 @@ async def list_(
     leftovers = await await_with_progress(
         "Finding refunds", find_ended_leftovers(context, own if all or owner else ())
     )
-    refunds = {schedule: describe_leftovers(found) for schedule, found in leftovers.items()}
+    refunds = {schedule: describe_leftovers(funds) for schedule, funds in leftovers.items()}
     now = (await schedules.chain.head()).timestamp
     rows = [
         schedule_row(await schedules.add_trigger_names(overview))
@@ -288,8 +288,8 @@ async def list_(
     warn_about_low_deposits(shown_schedules, now)
     if owner is None:
         return
-    for schedule, found in leftovers.items():
-        if found.credits or any(lock.payer == schedule for lock in found.locks):
+    for schedule, funds in leftovers.items():
+        if funds.credits or any(lock.payer == schedule for lock in funds.locks):
             remedy = f"`hourglass schedule delete {schedule}` collects them."
         else:
             remedy = "They go to your balance in the fee vault."
@@ -413,7 +413,7 @@ async def delete(context: NoteContext, address: ScheduleAddress, cancel: CancelO
     pending = ended.pending
     vault = ended.sponsoring_vault
     amounts = [
-        (await read_currency(account.chain, token)).format_amount(each) for token, each in funds.items()
+        (await read_currency(account.chain, token)).format_amount(amount) for token, amount in funds.items()
     ]
     received = (
         f"{account.address} has received {' and '.join(amounts)} from it" if funds else "it has no deposit"
@@ -492,7 +492,7 @@ async def find_ended_leftovers(
     context: Context, overviews: Sequence[ScheduleOverview]
 ) -> dict[Address, Leftovers]:
     """Return the leftovers of the ended schedules, or none with a warning if the search fails."""
-    ended = {each.schedule: each.owner for each in overviews if has_ended(each)}
+    ended = {overview.schedule: overview.owner for overview in overviews if has_ended(overview)}
     try:
         return await read_leftovers(await context.chain(), ended)
     except ChainError as error:

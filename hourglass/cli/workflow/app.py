@@ -112,9 +112,9 @@ async def validate(
     triggers = tuple(map(parse_address_argument, trigger_source or ()))
     network_config = load_network_if_any(network)
     errors = 0
-    for each in _project_specs(output) if spec is None else (spec,):
+    for workflow_spec in _project_specs(output) if spec is None else (spec,):
         report = await await_with_progress(
-            "Checking", review_workflow(each, triggers, creator, network_config)
+            "Checking", review_workflow(workflow_spec, triggers, creator, network_config)
         )
         errors += report.count("error")
         if output is Format.json:

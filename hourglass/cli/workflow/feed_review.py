@@ -54,10 +54,10 @@ async def _review(
 
 async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -> str:
     """Explain why the contract cannot take the phase's values, or return ""."""
-    found = await identify_consumer(chain, address)
-    if sends_calls(phase) or (found is not None and found.is_forwarder):
+    consumer = await identify_consumer(chain, address)
+    if sends_calls(phase) or (consumer is not None and consumer.is_forwarder):
         return ""  # `review_deployed_forwarders` checks these.
-    is_feed = found is not None and found.takes_stream
+    is_feed = consumer is not None and consumer.takes_stream
     if not phase.is_stream:
         return (
             "is a stream feed, but this phase is not a stream. Use `hourglass deploy price-feed`."
@@ -65,7 +65,7 @@ async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -
             else ""
         )
     is_keyed = keyed_plan_of(phase) is not None
-    if is_feed and is_keyed == (found is ConsumerKind.KEYED_FEED):
+    if is_feed and is_keyed == (consumer is ConsumerKind.KEYED_FEED):
         return ""
     kind = "keyed" if is_keyed else "stream"
     actual = "is a keyed feed" if is_feed and not is_keyed else f"is not a {kind} feed"

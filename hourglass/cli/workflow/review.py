@@ -136,8 +136,10 @@ async def review_workflow(
     findings = offline_findings(workflow, definition, triggers)
     findings += await _review_stakes(_find_policies(spec, name, folder, project), definition, network)
     if folder is not None:
-        reported = {each.text for each in findings}
-        findings += [each for each in review_project(folder, workflow, imported) if each.text not in reported]
+        reported = {finding.text for finding in findings}
+        findings += [
+            finding for finding in review_project(folder, workflow, imported) if finding.text not in reported
+        ]
     starts = len(workflow._start_rules)
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))
@@ -202,9 +204,9 @@ def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tarif
     elif not online.can_sponsor_schedules and workflow.runs_by_itself:
         print_warning(EARLIER_SCHEDULES_NOTE)
     elif review.network is not None and (fees := online.gas_fees) is not None:
-        found = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, online.absences_gas)
-        found = replace(found, others_day=online.others_day_wei)
-        funding = review_funding(spec, found, review.network.chain.chain_id, online.account)
+        estimate = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, online.absences_gas)
+        estimate = replace(estimate, others_day=online.others_day_wei)
+        funding = review_funding(spec, estimate, review.network.chain.chain_id, online.account)
     findings = [
         *review.findings,
         *_review_assumed_timing(review, review.definition),

@@ -113,7 +113,7 @@ class StreamNetwork:
                 raise ChainError(Reason.TRANSACTION_REVERTED, f"The benchmark's {transaction} reverted.")
             receipts.append(receipt)
         times = {
-            block: await anvil.block_timestamp(hex(block)) for block in {each.block for each in receipts}
+            block: await anvil.block_timestamp(hex(block)) for block in {mined.block for mined in receipts}
         }
         return [(receipt, times[receipt.block]) for receipt in receipts]
 
@@ -356,12 +356,12 @@ class _Bench:
 
     async def _deploy_feed(self) -> Address:
         chain = self.network.payer.chain
-        found = self.network.workflow
-        operator_set = found.operator_set(PRICE)
+        workflow = self.network.workflow
+        operator_set = workflow.operator_set(PRICE)
         verifier, is_ecdsa = await find_verifier(chain, operator_set.avs, operator_set.number)
         source = (
-            *(chain.chain_id, str(chain.state_machine), str(found.creator)),
-            *(keccak(found.definition.name.encode()), PRICE, keccak(stream_payload(0))),
+            *(chain.chain_id, str(chain.state_machine), str(workflow.creator)),
+            *(keccak(workflow.definition.name.encode()), PRICE, keccak(stream_payload(0))),
             *((str(operator_set.avs), operator_set.number), str(verifier), is_ecdsa, 6_667, 0),
         )
         code = load_contract("StreamFeed").encode_creation_code(source, 1, 3_600, 2, bytes(32), "")

@@ -36,7 +36,7 @@ def measure_stream(counts: Sequence[int]) -> list[StreamMemory]:
 
 
 async def _sample_stream(counts: Sequence[int]) -> list[StreamMemory]:
-    found = []
+    samples = []
     elapsed_s = 0
     async with start_nodes(ticker_workflow(step=1)) as nodes:
         nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
@@ -49,8 +49,8 @@ async def _sample_stream(counts: Sequence[int]) -> list[StreamMemory]:
                 elapsed_s += STREAM_BLOCK_S
                 update_progress(elapsed_s, counts[-1])
             sizes = nodes.memory_usage_mib()
-            found.append(StreamMemory(*_latest_certified_tick(nodes), sizes["agent"], sizes["aggregator"]))
-    return found
+            samples.append(StreamMemory(*_latest_certified_tick(nodes), sizes["agent"], sizes["aggregator"]))
+    return samples
 
 
 def _latest_certified_tick(nodes: Nodes) -> tuple[int, int]:

@@ -285,8 +285,8 @@ class TemplateService:
     async def unpaid_wei(self) -> int:
         """Return the earnings that no payout has paid."""
         pools = [await Pools(self.vault).earnings(table) for table in self.tables]
-        begun = sum(each.set_aside.total - each.paid for each in pools if each.set_aside)
-        return sum(each.open.total for each in pools) + begun + int(sum(await self.vault.read("sharedFunds")))
+        begun = sum(pool.set_aside.total - pool.paid for pool in pools if pool.set_aside)
+        return sum(pool.open.total for pool in pools) + begun + int(sum(await self.vault.read("sharedFunds")))
 
 
 @dataclass(slots=True)

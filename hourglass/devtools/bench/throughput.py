@@ -317,8 +317,8 @@ async def _time_pairings(pairings: list[float]) -> None:
 
 
 def _child_pids(pid: int) -> list[int]:
-    found = Path(f"/proc/{pid}/task/{pid}/children").read_text("ascii")
-    return [int(child) for child in found.split()]
+    children = Path(f"/proc/{pid}/task/{pid}/children").read_text("ascii")
+    return [int(child) for child in children.split()]
 
 
 def _classify_stack(stack: str) -> str:

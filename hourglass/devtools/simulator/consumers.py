@@ -45,7 +45,7 @@ def registration_calls(
     return [
         RegisterWorkflow(definition),
         StoreHashesOnly(registered, definition.hash_only_phases),
-        *(set_consumer_call(registered, *each) for each in definition.consumers.items()),
+        *(set_consumer_call(registered, *consumer) for consumer in definition.consumers.items()),
     ]
 
 

@@ -107,7 +107,9 @@ class EconomicAttackers:
         creator = self.services.owner.address
         workflow = scheduled_workflow().definition.name
         schedules = self.ledger.latest_block.state.schedules
-        own_schedules = [address for address, each in schedules.items() if each.owner == self.owner.address]
+        own_schedules = [
+            address for address, schedule in schedules.items() if schedule.owner == self.owner.address
+        ]
         limits = SpendingLimits(ETHER, 100 * GWEI)
         if not own_schedules:
             now = self.ledger.head.timestamp

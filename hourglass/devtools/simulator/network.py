@@ -329,9 +329,9 @@ class SimulatedNetwork:
             self.ledger.send(ExecuteWorkflow(workflow, payload, fee), ADMIN)
             for _ in range(5):
                 await asyncio.sleep(BLOCK_S)
-                found = self._find_execution(payload)
-                if found is not None:
-                    return found
+                execution = self._find_execution(payload)
+                if execution is not None:
+                    return execution
 
     def _find_execution(self, payload: bytes) -> ExecutionId | None:
         executions = self.ledger.latest_block.state.executions

@@ -47,20 +47,20 @@ class ScheduleChecker:
         schedule cannot pay for is left out.
         """
         now = self.ledger.head.timestamp
-        found = []
+        pending = []
         for address, schedule in self._creator_schedules():
             if isinstance(schedule.kind, TimedScheduleState):
                 due = schedule.kind.due_occurrence(schedule.limits.runs, now).at
                 if due is not None and not _is_budget_limited(schedule):
-                    found.append(f"the occurrence at {due} of schedule {address}")
+                    pending.append(f"the occurrence at {due} of schedule {address}")
             else:
                 started = self._executions_by_event(address)
-                found += [
+                pending += [
                     f"the event {_format_event(event)}"
                     for block, event in self._matching_events(schedule)
                     if not self._is_event_handled(started.get(event, []), block)
                 ]
-        return found
+        return pending
 
     def check_final_state(self) -> None:
         """Check that every scheduled occurrence and event has exactly one outcome, and that spending stayed within the
@@ -164,7 +164,11 @@ class ScheduleChecker:
         schedules, so those are not checked.
         """
         schedules = self.ledger.latest_block.state.schedules
-        return ((address, each) for address, each in schedules.items() if each.owner == each.creator)
+        return (
+            (address, schedule)
+            for address, schedule in schedules.items()
+            if schedule.owner == schedule.creator
+        )
 
     def _executions_by_event(self, schedule: Address) -> dict[StartingEvent | None, list[ExecutionState]]:
         started: dict[StartingEvent | None, list[ExecutionState]] = {}
@@ -242,8 +246,8 @@ def _is_retryable(execution: ExecutionState) -> bool:
 
 
 def _is_running(mined: MinedBlock | None, execution: ExecutionId | None) -> bool:
-    found = None if execution is None or mined is None else mined.state.executions.get(execution)
-    return found is not None and found.status is ExecutionStatus.RUNNING
+    state = None if execution is None or mined is None else mined.state.executions.get(execution)
+    return state is not None and state.status is ExecutionStatus.RUNNING
 
 
 def _format_event(event: StartingEvent | None) -> str:

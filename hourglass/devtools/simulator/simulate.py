@@ -280,7 +280,7 @@ async def check_payments(world: SimulatedNetwork, streams: PaidStreams, calm_sin
 async def check_places(world: SimulatedNetwork) -> None:
     """Check that admission control holds no place or waiting claim once every execution has ended."""
     if not await _wait_while(
-        lambda: any(each.running or each.waiting for each in world.admissions), SETTLE_S
+        lambda: any(admission.running or admission.waiting for admission in world.admissions), SETTLE_S
     ):
         world.checker.report_violation("An aggregator has leaked a place or a waiting claim.")
 

@@ -218,7 +218,7 @@ class Watch:
         registered = workflow_id(home.chain_id, home.state_machine, creator, definition.name, 1)
         calls: tuple[Call, ...] = (
             RegisterWorkflow(definition),
-            *(set_consumer_call(registered, *each) for each in definition.consumers.items()),
+            *(set_consumer_call(registered, *consumer) for consumer in definition.consumers.items()),
             build_create_call(SCHEDULES, creator, definition.name, *terms, now, ETHER),
         )
         for call in calls:

@@ -101,7 +101,7 @@ class Cost:
     def times(self, count: float) -> "Cost":
         """Return the cost of this many repetitions."""
         gas, fee, *parts = (
-            round(each * count) for each in (self.gas, self.fee, self.feed_gas, self.forwarder_gas)
+            round(amount * count) for amount in (self.gas, self.fee, self.feed_gas, self.forwarder_gas)
         )
         return Cost(gas, fee, self.results * count, self.deliveries * count, *parts)
 

@@ -94,14 +94,14 @@ class Load:
             action = month.action or Cost()
             gaps_s = [interval_of(phase) for phase in definition.phases if alarm_plan_of(phase)]
             most = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
-            busy = sum(min(most, occurrences_per_day(each)) for each in schedules)
+            busy = sum(min(most, occurrences_per_day(schedule)) for schedule in schedules)
             busy = busy if gaps_s else max(busy, starts)
         duration_s = idle_duration_s(definition)
         concurrent = sum(
-            max(1, ceil(duration_s * occurrences_per_day(each) / DAY_S))
-            if each.overlap is Overlap.START
+            max(1, ceil(duration_s * occurrences_per_day(schedule) / DAY_S))
+            if schedule.overlap is Overlap.START
             else 1
-            for each in schedules
+            for schedule in schedules
         )
         if service.event_schedules or not schedules:
             events = BUSY_DAY_STARTS * max(1, service.event_schedules)

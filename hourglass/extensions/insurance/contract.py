@@ -88,14 +88,14 @@ class EvmCover(DeployedContract):
     @classmethod
     async def find_earlier(cls, chain: EvmChain) -> "dict[Build, EvmCover]":
         """Return clients for the replaced builds that are deployed for this state machine, newest first."""
-        found = await find_earlier_deployments(chain, "ExecutionCover", str(chain.state_machine))
-        return {build: cls(chain, address, build.contract) for build, address in found.items()}
+        deployments = await find_earlier_deployments(chain, "ExecutionCover", str(chain.state_machine))
+        return {build: cls(chain, address, build.contract) for build, address in deployments.items()}
 
     # ── Offers ────────────────────────────────────────────────────────────────────────────────────────
 
     async def list_offers(self, workflow_id: WorkflowId | None = None) -> tuple[CoverOffer, ...]:
         """Return the offers for one workflow, or for all workflows, cheapest first."""
-        found: list[CoverOffer] = []
+        offers: list[CoverOffer] = []
         # Offers are numbered from 0 without gaps and are never removed.
         if self.contract is FIRST_VERSION.contract:
             size = LEGACY_READ_CONCURRENCY
@@ -103,9 +103,9 @@ class EvmCover(DeployedContract):
         else:
             size = PAGE_SIZE
             page_from = self._read_page
-        while not len(found) % size and (page := await page_from(len(found))):
-            found += page
-        wanted = [offer for offer in found if workflow_id in (None, offer.workflow_id)]
+        while not len(offers) % size and (page := await page_from(len(offers))):
+            offers += page
+        wanted = [offer for offer in offers if workflow_id in (None, offer.workflow_id)]
         return tuple(sorted(wanted, key=lambda offer: (offer.premium_bps, offer.number)))
 
     async def _read_page(self, first: int) -> list[CoverOffer]:

@@ -87,7 +87,7 @@ class ActivityCounter:
         """Count what the vault charged for these executions, and for the schedules' starts."""
         if vault := await _current_vault(window):
             await self._add_spending(
-                window, [each async for each in _charges(window, vault, creator, starts, schedules)]
+                window, [charge async for charge in _charges(window, vault, creator, starts, schedules)]
             )
 
 

@@ -243,5 +243,5 @@ def find_permanent_errors(reports: Iterable[Progress], run: Run) -> set[PhaseInd
 
 def separate_payloads(schedules: Iterable[ScheduleOverview]) -> list[bytes]:
     """Return each timer's payload, whose failure no other payload's success makes up for."""
-    timings = (each.usage.timing for each in schedules if each.is_active and each.usage)
+    timings = (schedule.usage.timing for schedule in schedules if schedule.is_active and schedule.usage)
     return list(dict.fromkeys(timing.payload for timing in timings if timing))

@@ -139,7 +139,7 @@ class EventAccount:
 
     def with_outcome(self, outcome: EventOutcome) -> tuple[ServiceEvent, ...]:
         """Return the events that have this outcome, oldest first."""
-        return tuple(each for each in self.entries if each.outcome is outcome)
+        return tuple(entry for entry in self.entries if entry.outcome is outcome)
 
     def to_json(self) -> dict[str, Any]:
         """Return the count of each outcome, and the events that are lost or in progress."""

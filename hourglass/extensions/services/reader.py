@@ -401,7 +401,7 @@ class _Survey:
             self.starts,
             self.facts.runs,
             self.payloads,
-            [each.schedule for each in self.facts.triggers],
+            [trigger.schedule for trigger in self.facts.triggers],
             self.runs,
             self.window,
             self.facts.reports,
@@ -433,7 +433,9 @@ class _Survey:
         has_own_tables = any(use.table and use.table.is_own for use in uses)
         for reader, receivers in self.readers:
             chain = reader.window.chain
-            for receiver in (each for each in receivers if each.feed or chain.chain_id != source):
+            for receiver in (
+                candidate for candidate in receivers if candidate.feed or chain.chain_id != source
+            ):
                 table = await checks[chain.chain_id](TableId(latest.operator_set(receiver.phase), LATEST))
                 limits = (
                     await read_table_limits(chain, receiver.address)
@@ -506,6 +508,10 @@ def _choose_reported(runs: Sequence[Run]) -> list[ExecutionId]:
 
 def _days_to_search(latest: RegisteredWorkflow, schedules: Sequence[ScheduleOverview]) -> int:
     """Return a period with each schedule's latest occurrence, and the start of each execution with a recent effect."""
-    timings = [each.usage.timing for each in schedules if each.is_active and each.usage and each.usage.timing]
+    timings = [
+        schedule.usage.timing
+        for schedule in schedules
+        if schedule.is_active and schedule.usage and schedule.usage.timing
+    ]
     periods = [2 / rate for rate in map(occurrences_per_day, timings) if rate]
     return min(MAX_DAYS, ceil(max((MIN_DAYS, *periods))) + longest_days(latest))

@@ -50,19 +50,28 @@ async def list_event_schedules(
 ) -> list[ScheduleOverview]:
     """Return all of the creator's event schedules for a workflow, also those that have ended. Raises ChainError."""
     listed = await sources.list_every_schedule()
-    own = (each for each in listed if (each.owner, each.creator, each.workflow) == (creator, creator, name))
-    return [each for each in own if each.is_for_events]
+    own = (
+        schedule
+        for schedule in listed
+        if (schedule.owner, schedule.creator, schedule.workflow) == (creator, creator, name)
+    )
+    return [schedule for schedule in own if schedule.is_for_events]
 
 
 async def is_budget_exposed(sources: ServiceSources, own: Sequence[ScheduleOverview]) -> bool:
     """Return True if another service spends these schedules' budget in a vault without an overdraft."""
     paid = next(
-        (each for each in own if each.is_active and each.sponsor and not each.sponsor.has_overdraft), None
+        (
+            schedule
+            for schedule in own
+            if schedule.is_active and schedule.sponsor and not schedule.sponsor.has_overdraft
+        ),
+        None,
     )
     return paid is not None and any(
-        each.owner == paid.owner and each.sponsor and each.is_active
-        for each in await sources.list_schedules()
-        if (each.creator, each.workflow) != (paid.creator, paid.workflow)
+        schedule.owner == paid.owner and schedule.sponsor and schedule.is_active
+        for schedule in await sources.list_schedules()
+        if (schedule.creator, schedule.workflow) != (paid.creator, paid.workflow)
     )
 
 

@@ -35,9 +35,9 @@ async def fund_workflow(
     needs = find_needs(definitions, payer.chain.chain_id, bool(project.feeds))
     split = split_funding(funding, needs, payer.chain.chain_id)
     budget = await vault.budget(payer.address)
-    found = await forecast_on_network(vault, [Service.of(workflow)])
+    estimate = await forecast_on_network(vault, [Service.of(workflow)])
     deposit_wei = default_wei
-    per_day = budget + found.advised_budget
+    per_day = budget + estimate.advised_budget
     if split.balance is not None:
         deposit_wei = split.balance.deposit
         per_day = split.balance.per_day or per_day
@@ -52,5 +52,5 @@ async def fund_workflow(
         async with open_site(payer, chain_id) as site:
             plan = Plan()
             if covered := await find_covered(site, definitions, feeds):
-                await plan_gas(plan, site, gas, covered, advised_per_day=found.feed_advised_budget)
+                await plan_gas(plan, site, gas, covered, advised_per_day=estimate.feed_advised_budget)
             await apply_locally(plan, payer)

@@ -238,11 +238,11 @@ def _alert_payload(alert: Alert) -> dict[str, Any]:
 
 def fingerprint(labels: Mapping[str, str]) -> str:
     """Return a hash of the labels that is stable across restarts and equals Prometheus's fingerprint."""
-    found = FNV_OFFSET
+    digest = FNV_OFFSET
     for name, value in sorted(labels.items()):
         for byte in name.encode() + SEPARATOR + value.encode() + SEPARATOR:
-            found = (found ^ byte) * FNV_PRIME % 2**FNV_BITS
-    return f"{found:016x}"
+            digest = (digest ^ byte) * FNV_PRIME % 2**FNV_BITS
+    return f"{digest:016x}"
 
 
 def _alert_status(fires: bool) -> str:

@@ -264,10 +264,10 @@ class MemoryBus:
     ) -> ConsumerState | None:
         """Return the state of a node's durable consumer, or None if the consumer does not exist."""
         await self._wait_until(self._is_connected)
-        found = self.hub.find_durable_consumer(stream, durable)
-        if found is None:
+        consumer = self.hub.find_durable_consumer(stream, durable)
+        if consumer is None:
             return None
-        return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
+        return ConsumerState(consumer.since, consumer.last, bool(consumer.listeners), consumer.notes())
 
     async def history_complete_since(self, stream: str) -> float | None:
         """Return the time since which the stream has kept every message. That is its creation time, unless
@@ -310,18 +310,20 @@ class MemoryBus:
             ) as deliveries:
                 yield deliveries
         finally:
-            if (found := self.hub.find_durable_consumer(stream, durable)) is not None:
-                found.listeners.discard(subscription)
+            if (consumer := self.hub.find_durable_consumer(stream, durable)) is not None:
+                consumer.listeners.discard(subscription)
 
     async def count_listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: MetadataProvider = dict
     ) -> Listeners:
         """Return the number of connections that are currently subscribed to a durable consumer."""
         await self._wait_until(self._is_connected)
-        found = self.hub.find_durable_consumer(stream, durable)
-        if found is None:
+        consumer = self.hub.find_durable_consumer(stream, durable)
+        if consumer is None:
             return Listeners(0, 0, 0, is_exact=True)
-        return Listeners(len(found.listeners), found.deliveries, found.acknowledgements, is_exact=True)
+        return Listeners(
+            len(consumer.listeners), consumer.deliveries, consumer.acknowledgements, is_exact=True
+        )
 
     async def count_by_subject(self, stream: str, pattern: str) -> Counter[str]:
         """Return the number of stored messages on each subject that matches the pattern."""

@@ -30,7 +30,7 @@ class MemoryJournal:
     def copy(self) -> "MemoryJournal":
         """Return an independent snapshot of the journal, to simulate a backup."""
         attestations = {slot: dict(rounds) for slot, rounds in self._attestations.items()}
-        copies = {each.name: copy(getattr(self, each.name)) for each in fields(self)}
+        copies = {field.name: copy(getattr(self, field.name)) for field in fields(self)}
         return MemoryJournal(**copies | {"_attestations": attestations})
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:

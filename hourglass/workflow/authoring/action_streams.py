@@ -30,7 +30,7 @@ RESULT_FORWARDER_GAS = 160_000
 
 
 def _majority_of_actions(observations: Sequence[Weighed[Action]]) -> Action:
-    encoded = [Weighed(encode_action(each.value), each.weight) for each in observations]
+    encoded = [Weighed(encode_action(observation.value), observation.weight) for observation in observations]
     return decode_action(majority.reduce(encoded))
 
 
@@ -43,8 +43,11 @@ def forwarders_of(phase: Phase[Any]) -> tuple[Consumer, ...]:
     if phase.value_type.abi != CALLS.abi:
         return consumers if phase.value_type is ACTION else ()
     return tuple(
-        replace(each, gas_limit=max(each.gas_limit * 63 // 64 - RESULT_FORWARDER_GAS, each.gas_limit // 2))
-        for each in consumers
+        replace(
+            consumer,
+            gas_limit=max(consumer.gas_limit * 63 // 64 - RESULT_FORWARDER_GAS, consumer.gas_limit // 2),
+        )
+        for consumer in consumers
     )
 
 
@@ -87,7 +90,7 @@ def build_action_stream(
             f"{where}: its forwarder is on chain {forwarder.chain_id}, which the workflow must be allowed to read: "
             f"write `Workflow(…, chains=[{forwarder.chain_id}])`."
         )
-    for other in (each for each in others if each.value_type is ACTION):
+    for other in (candidate for candidate in others if candidate.value_type is ACTION):
         if (forwarder.account, forwarder.chain_id) == ((used := forwarder_of(other)).account, used.chain_id):
             raise DefinitionError(
                 f"{where}: its forwarder already serves phase {other.name!r}. Declare a second forwarder, or return "

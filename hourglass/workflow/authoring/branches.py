@@ -154,7 +154,7 @@ class BranchPhases(ConditionalPhases):
                 f"`@workflow.otherwise(pay)`, not {getattr(branch, 'name', branch)!r}."
             )
         if rival := next(
-            (each for each in self.phases[::-1] if each._branch and each._branch.previous is branch), None
+            (phase for phase in self.phases[::-1] if phase._branch and phase._branch.previous is branch), None
         ):
             raise DefinitionError(
                 f"phase {branch.name!r} has the alternative {rival.name!r} already, and both would run. To continue a "

@@ -74,7 +74,9 @@ def check_calls_expire(phase: Phase[Any]) -> None:
     if lifetime_s == OWED:
         return
     remote = phase.settings.remote_consumers
-    if lifetime_s < FINALITY_S and any(each.confirmations in (None, UNTIL_FINALIZED) for each in remote):
+    if lifetime_s < FINALITY_S and any(
+        consumer.confirmations in (None, UNTIL_FINALIZED) for consumer in remote
+    ):
         raise DefinitionError(
             f"{where}: its `calls_expire` is {lifetime_s} s, but a delivery to another chain waits for Ethereum's "
             'finality: write at least "30m", or give the `Consumer` fewer `confirmations`.'
@@ -114,7 +116,7 @@ def _alarm_time(phase: Phase[Any], context: Context) -> int:
 def with_alarm_streams(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     """Return the phase with the streams whose alarms date its calls, if it follows nothing else."""
     sources = list(_list_sources(phase, earlier))
-    streams = [each for each in sources if each is not None and each.result_type.python_type is Found]
+    streams = [source for source in sources if source is not None and source.result_type.python_type is Found]
     expires = phase.settings.calls_expire_s not in (None, OWED)
     if not expires or PLANS[phase.phase_type].ticks or len(streams) < len(sources):
         return phase

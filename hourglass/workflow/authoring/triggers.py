@@ -624,7 +624,7 @@ def number_range(kind: ValueType[Any]) -> tuple[int, int] | None:
 
 
 def _copy_as(kind: type[ResultCompare], test: ResultCompare) -> ResultCompare:
-    return kind(**{each.name: getattr(test, each.name) for each in fields(test)})
+    return kind(**{field.name: getattr(test, field.name) for field in fields(test)})
 
 
 # ── Argument conversion ─────────────────────────────────────────────────────────────────────────────────

@@ -200,7 +200,7 @@ def _list_lifetimes(phases: Phases) -> Lifetimes:
     """Return each phase's `calls_expire`. Operators read it from the result, which a fallback may have produced."""
     lifetimes = {}
     for phase in phases:
-        stated = [each.settings.calls_expire_s for each in with_fallbacks(phase, phases)]
+        stated = [candidate.settings.calls_expire_s for candidate in with_fallbacks(phase, phases)]
         if expiring := [lifetime_s for lifetime_s in stated if lifetime_s]:
             lifetimes[phase.index] = max(expiring)
         elif None not in stated:

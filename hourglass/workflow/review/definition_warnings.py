@@ -387,10 +387,10 @@ def _warn_ignored_gates(
 
 def _guaranteed_results(phase: Phase[Any], phase_definition: PhaseDefinition) -> frozenset[PhaseIndex]:
     """Return the dependencies that are guaranteed to have a result when the phase's condition holds."""
-    found = frozenset({phase.when.phase_index} if isinstance(phase.when, NonEmptyResult) else ())
+    guaranteed = frozenset({phase.when.phase_index} if isinstance(phase.when, NonEmptyResult) else ())
     if not phase_definition.trigger_condition or _runs_code_first(phase):
-        return found
-    return found | _results_implied_by(decode(phase.trigger_condition, phase_definition.dependencies))
+        return guaranteed
+    return guaranteed | _results_implied_by(decode(phase.trigger_condition, phase_definition.dependencies))
 
 
 def _results_implied_by(condition: Condition) -> frozenset[PhaseIndex]:

@@ -111,7 +111,9 @@ def _meet_first_goal(definition: WorkflowDefinition, scenario: _Scenario) -> Ite
             yield replace(scenario, goals=((HasResult(index), True), *rest))
         case ResultCompare(index):
             comparisons = (*scenario.comparisons, (condition, holds))
-            if _has_solution([each for each in comparisons if each[0].phase_index == index]):
+            if _has_solution(
+                [comparison for comparison in comparisons if comparison[0].phase_index == index]
+            ):
                 needed = ((HasResult(index), True),) if holds else ()
                 yield replace(scenario, goals=(*needed, *rest), comparisons=comparisons)
         case (

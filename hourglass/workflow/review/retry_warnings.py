@@ -42,14 +42,18 @@ def _delivers_value(phase: Phase[Any]) -> bool:
 
 def _find_predecessors(definition: WorkflowDefinition, index: PhaseIndex) -> set[PhaseIndex]:
     """Return the phases that have ended, or are not needed, when this phase starts. Its own primary is not one."""
-    found = set[PhaseIndex]()
+    predecessors = set[PhaseIndex]()
     waiting = [index, primary_of(definition, index)]
     while waiting:
         dependencies = definition.phases[waiting.pop()].dependencies
-        new = {each for dependency in dependencies for each in definition.fallback_chain(dependency)} - found
-        found |= new
+        new = {
+            predecessor
+            for dependency in dependencies
+            for predecessor in definition.fallback_chain(dependency)
+        } - predecessors
+        predecessors |= new
         waiting += new
-    return found
+    return predecessors
 
 
 def _describe(other: Phase[Any], *, follows: bool) -> str:

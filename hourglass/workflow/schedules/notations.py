@@ -46,9 +46,9 @@ def is_cron(notation: str) -> bool:
 
 
 def _strip_time_zone(text: str) -> str:
-    zones = {word: found for word in text.split() if (found := ZONE.fullmatch(word.strip("()[]")))}
+    zones = {word: zone_match for word in text.split() if (zone_match := ZONE.fullmatch(word.strip("()[]")))}
     rest = " ".join(word for word in text.split() if word not in zones)
-    for zone in (found[1] or found[0] for found in zones.values()):
+    for zone in (zone_match[1] or zone_match[0] for zone_match in zones.values()):
         if zone.strip("\"'").upper() not in UTC_NAMES:
             raise ValueError(
                 f"schedules run in UTC, since the chain knows no time zone or daylight saving. Convert {rest!r} "

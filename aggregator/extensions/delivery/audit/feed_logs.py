@@ -140,7 +140,7 @@ class FeedLogs:
             )
 
         ranges = read_in_ranges(read, BlockNumber(first), BlockNumber(last), size=RangeSize())
-        return [each async for _, logs in ranges for each in logs]
+        return [log async for _, logs in ranges for log in logs]
 
     async def _identify(self, emitters: list[Address]) -> None:
         """Find the feeds among new emitters. Most are Chainlink's and Pyth's contracts, which emit the same events."""

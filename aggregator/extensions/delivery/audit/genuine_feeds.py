@@ -35,9 +35,9 @@ class RuntimeTemplate:
     @classmethod
     def from_creation_code(cls, creation_code: bytes) -> "RuntimeTemplate":
         """Split the creation code of a contract that creates no other. An unknown layout matches no deployment."""
-        start = found.start() if (found := RUNTIME_START.search(creation_code)) else 0
+        start = runtime_start.start() if (runtime_start := RUNTIME_START.search(creation_code)) else 0
         writes = IMMUTABLE.findall(creation_code[:start])
-        offsets = (tuple(map(int.from_bytes, WRITE.findall(each))) for each in writes)
+        offsets = (tuple(map(int.from_bytes, WRITE.findall(write))) for write in writes)
         return cls(creation_code[start:], tuple(offsets))
 
     def matches(self, code: bytes) -> bool:

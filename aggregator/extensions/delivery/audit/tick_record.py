@@ -180,7 +180,9 @@ class TickRecord:
 
     def is_certified(self, source: FeedSource, value: FeedValue) -> bool:
         """Return True if any attempt of the stream certified this value for its time."""
-        return any(value.equals(*found) for found in self._certified_at(source, value.key, value.time))
+        return any(
+            value.equals(*certified) for certified in self._certified_at(source, value.key, value.time)
+        )
 
     def is_plausible_history(self, source: FeedSource, value: FeedValue) -> bool:
         """Return True if the value precedes the record, as after every restart, and is near its first price.
@@ -231,7 +233,9 @@ class TickRecord:
         runs = list(self.runs_of(source))
         signed = word_of(tick.proof.signed.value) if tick else None if value.key else value.word
         entries = filter(None, (self._ticks.get((run, value.time)) for run in runs))
-        if self.is_certified(source, value) or (signed and any(each.certified == signed for each in entries)):
+        if self.is_certified(source, value) or (
+            signed and any(entry.certified == signed for entry in entries)
+        ):
             return Verdict.CERTIFIED
         if not runs or not self.is_recent(value):
             return Verdict.UNVERIFIED

@@ -46,17 +46,17 @@ class Decisions:
 
     def record(self, consumer: Address, delivery: PastDelivery) -> None:
         """Record a delivery on the source chain, in any order."""
-        others = (each for each in self._latest.get(consumer, ()) if each[1:] != delivery[1:])
+        others = (other for other in self._latest.get(consumer, ()) if other[1:] != delivery[1:])
         self._latest.put_most_recent(consumer, sorted((*others, delivery))[-MAX_COMPARED:])
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Forget the deliveries from this block on."""
         for deliveries in self._latest.values():
-            deliveries[:] = [each for each in deliveries if each.block < first_removed]
+            deliveries[:] = [delivery for delivery in deliveries if delivery.block < first_removed]
 
     def delivered_after(self, consumer: Address, block: int) -> list[PastDelivery]:
         """Return the consumer's latest deliveries after this block, in order."""
-        return [each for each in self._latest.get(consumer, ()) if each.block > block]
+        return [delivery for delivery in self._latest.get(consumer, ()) if delivery.block > block]
 
     async def may_be_void(self, workflow_id: WorkflowId, result: bytes) -> bool:
         """Return True if another delivery could make this result void."""
@@ -90,7 +90,9 @@ class Decisions:
     ) -> PendingDelivery | None:
         """Return the newest of these later results that differs from this one, and that its action would make void."""
         result = delivery.arguments.result
-        different = [each for each in later if each.arguments.result not in (b"", result)][-MAX_COMPARED:]
+        different = [candidate for candidate in later if candidate.arguments.result not in (b"", result)][
+            -MAX_COMPARED:
+        ]
         if not different or delivery.is_owed or (need := await self._find_need(delivery)) is None:
             return None
         if not (holds_calls(result) and await self.forwarder_voids(consumer, result)):
@@ -100,10 +102,14 @@ class Decisions:
             is_repeated = (
                 has_one_need(workflow.definition) and self.consumers_chain is self.chain and not is_by_hand
             )
-            different = [each for each in different if is_repeated and each.started >= delivery.completed]
-        for each in reversed(different):
-            if await self._find_need(each) == need:
-                return each
+            different = [
+                candidate
+                for candidate in different
+                if is_repeated and candidate.started >= delivery.completed
+            ]
+        for candidate in reversed(different):
+            if await self._find_need(candidate) == need:
+                return candidate
         return None
 
     async def forwarder_voids(self, consumer: Address, result: bytes) -> bool:

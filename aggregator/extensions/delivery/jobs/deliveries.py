@@ -455,9 +455,9 @@ class DeliveryWork(Work[PendingDelivery]):
         ):
             return False
         later = [
-            each
-            for each in self.pending.rivals_of(delivery)
-            if each.arguments.number > delivery.arguments.number
+            rival
+            for rival in self.pending.rivals_of(delivery)
+            if rival.arguments.number > delivery.arguments.number
         ]
         if (newer := await decisions.find_newer(delivery, later, consumer.account)) is None:
             return False
@@ -536,14 +536,14 @@ class DeliveryWork(Work[PendingDelivery]):
         """Simulate again to find out why a sent delivery reverted. Usually another aggregator delivered first."""
         if error.is_foretold:
             raise ChainError(error.reason, ALREADY_PENDING) from error
-        found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare_delivery(
+        outcome: DeliverResult | DeliveryRefusal = await self.deliveries.prepare_delivery(
             delivery.arguments, self.turns.me
         )
-        if not isinstance(found, DeliveryRefusal):
-            found = DeliveryRefusal(
+        if not isinstance(outcome, DeliveryRefusal):
+            outcome = DeliveryRefusal(
                 RefusalOutcome.TRY_AGAIN, "the delivery succeeds in simulation but reverts when sent"
             )
-        self._handle_refusal(delivery, found, is_paid=True)
+        self._handle_refusal(delivery, outcome, is_paid=True)
 
     def _mark_delivered(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whether this node or another account delivered it."""

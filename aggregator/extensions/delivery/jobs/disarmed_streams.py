@@ -155,8 +155,8 @@ class DisarmedStreamWork(Work[Any]):
 
     async def _read_consumers(self, workflow: RegisteredWorkflow, first: int = 0) -> frozenset[Address]:
         phases = map(PhaseIndex, range(first, len(workflow.definition.phases)))
-        found = [await self.deliveries.get_consumer(workflow.workflow_id, index) for index in phases]
-        return frozenset(consumer.account for consumer in found if consumer)
+        consumers = [await self.deliveries.get_consumer(workflow.workflow_id, index) for index in phases]
+        return frozenset(consumer.account for consumer in consumers if consumer)
 
     async def _read_policies(self, consumers: Iterable[Address]) -> frozenset[Address]:
         policies = [

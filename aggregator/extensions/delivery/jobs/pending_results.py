@@ -296,8 +296,8 @@ class PendingDeliveries:
                 self.dropped.discard(key)
                 if (started := self._started.get(event.execution_id)) is not None:
                     self._update_last_processed(event.consumer, started.workflow_id, started.number)
-                if (found := self.deliveries.get(key)) is not None:
-                    found.delivered = block
+                if (delivery := self.deliveries.get(key)) is not None:
+                    delivery.delivered = block
                 elif key in self._undecided and self._is_before_first_block(block):
                     del self._undecided[key]
                 elif key in self._undecided or not self.is_backfill_complete:
@@ -509,8 +509,8 @@ class PendingDeliveries:
 
     def waiting_for(self, place: WorkflowPhase) -> list[PendingDelivery]:
         """Return the undelivered results of a phase that are not abandoned, in order."""
-        same = (each for each in self.iter_undelivered() if each.workflow_phase == place)
-        return [each for each in same if each.progress.state not in TERMINAL_STATES]
+        same = (delivery for delivery in self.iter_undelivered() if delivery.workflow_phase == place)
+        return [delivery for delivery in same if delivery.progress.state not in TERMINAL_STATES]
 
     def consumer_address(self, delivery: PendingDelivery) -> Address | None:
         """Return the address of the result's current consumer, or None."""
@@ -519,9 +519,9 @@ class PendingDeliveries:
     def rivals_of(self, delivery: PendingDelivery) -> list[PendingDelivery]:
         """Return the waiting results of every phase of the same version that has the same consumer, in order."""
         consumer = self.consumer_address(delivery)
-        waiting = (each for each in self.iter_undelivered() if each.progress.state not in TERMINAL_STATES)
-        same = (each for each in waiting if each.workflow_id == delivery.workflow_id)
-        return [each for each in same if self.consumer_address(each) == consumer]
+        waiting = (other for other in self.iter_undelivered() if other.progress.state not in TERMINAL_STATES)
+        same = (other for other in waiting if other.workflow_id == delivery.workflow_id)
+        return [other for other in same if self.consumer_address(other) == consumer]
 
     def mark_processed(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whether this node or another account delivered it."""

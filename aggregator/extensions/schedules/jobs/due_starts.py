@@ -103,12 +103,12 @@ class DueStarts:
         Returns True if the schedule has any tracked events afterwards.
         """
         known = self.by_schedule.pop(schedule.address, {})
-        found = dict.fromkeys(happened.occurrences)
+        occurrences = dict.fromkeys(happened.occurrences)
         kept = {
             occurrence: start
             for occurrence, start in known.items()
             if start.progress.is_in_flight
-            or occurrence in found
+            or occurrence in occurrences
             or (
                 occurrence.at >= schedule.since
                 and not first <= occurrence.at <= happened.through
@@ -118,13 +118,13 @@ class DueStarts:
         started_earlier = [
             occurrence
             for occurrence, start in kept.items()
-            if start.is_started and occurrence not in found and not start.awaits_recovery
+            if start.is_started and occurrence not in occurrences and not start.awaits_recovery
         ]
         for occurrence in started_earlier[:-MAX_RECHECKED_STARTS]:
             del kept[occurrence]
         if kept := kept | {
             occurrence: DueStart(occurrence, RetryState(now, SCHEDULE_RETRY_POLICY))
-            for occurrence in found
+            for occurrence in occurrences
             if occurrence not in kept
         }:
             self.by_schedule[schedule.address] = kept

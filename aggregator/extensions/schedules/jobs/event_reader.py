@@ -115,7 +115,9 @@ class EventReader:
                     overview.awaits, first, happened, asyncio.get_running_loop().time()
                 ):
                     self.wakeup.set()
-                if unreported := [each for each in happened.long_events if not reported or each > reported]:
+                if unreported := [
+                    long_event for long_event in happened.long_events if not reported or long_event > reported
+                ]:
                     self.on_long_events(overview, unreported)
                     reported = unreported[-1]
                 if catch_up is None or (catch_up.done() and resyncs != self._resyncs):

@@ -64,12 +64,12 @@ class FailedExecutions:
         while True:
             execution_id, failures = await self._ended.get()
             try:
-                found = await self._find_event(execution_id)
+                event = await self._find_event(execution_id)
             except ChainError as error:
                 self._postpone(execution_id, failures + 1, error)
                 continue
-            if found is not None:
-                self.on_found(found)
+            if event is not None:
+                self.on_found(event)
 
     def _postpone(self, execution_id: ExecutionId, failures: int, error: ChainError) -> None:
         if failures > 1 == failures.bit_count():

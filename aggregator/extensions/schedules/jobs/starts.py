@@ -572,7 +572,7 @@ class StartWork(Work[DueStart]):
 
         Schedules that belong to their workflow's creator come first. The other schedules follow, ordered by deposit.
         """
-        found = []
+        start_snapshots = []
         for overview in rank_schedules(self.overview):
             waiting = (
                 due
@@ -583,10 +583,10 @@ class StartWork(Work[DueStart]):
             skip = self._current_skip(overview.schedule)
             stands = overview if skip is None else replace(overview, next_at=skip.next_at)
             error = "" if first is None else self._start_error(first)
-            found.append(
+            start_snapshots.append(
                 ScheduleSnapshot(stands, error, None if first is None else self._to_possible_start(first))
             )
-        return tuple(found)
+        return tuple(start_snapshots)
 
     def _start_error(self, start: DueStart) -> str:
         schedule = start.occurrence.schedule

@@ -38,7 +38,7 @@ class StreamSkips:
 
     async def find(self, streaming: Mapping[Address, ExecutionId], now: int) -> dict[Address, Skip | None]:
         """Return the due schedules that need no transaction, each with its skip, or None if the schedule waits."""
-        found: dict[Address, Skip | None] = {}
+        skips: dict[Address, Skip | None] = {}
         for schedule, execution in streaming.items():
             with suppress(ChainError):  # The schedule is then polled like any other.
                 timing = self._timings.get(schedule) or await self.schedules.timing(schedule)
@@ -46,10 +46,10 @@ class StreamSkips:
                 # The last occurrence needs its transaction, because no later start would end the schedule.
                 next_at = next_occurrence_after(timing, now) if skips_for_free(timing) else None
                 if (next_at or timing.overlap is Overlap.WAIT) and await self._is_latest(schedule, execution):
-                    found[schedule] = (
+                    skips[schedule] = (
                         Skip(last_occurrence(timing, now), execution, next_at) if next_at else None
                     )
-        return found
+        return skips
 
     def record_start(self, initiator: Address) -> None:
         """Read a schedule's latest execution again. After `startNow`, an earlier execution holds nothing back."""

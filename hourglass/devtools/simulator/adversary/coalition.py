@@ -226,14 +226,14 @@ class Coalition:
         """List the results of a phase or task for which the attacker can build a certificate. The honest and Byzantine
         signatures together must reach a quorum.
         """
-        found = []
+        claims = []
         for claim, signatures in self._attested[execution_id, phase_index].items():
             table = self._find_operator_table(claim)
             if table is not None:
                 signed = table.weight_of({*signatures, *self.operators})
                 if quorum_reached(signed, table.total_weights, threshold):
-                    found.append(claim)
-        return found
+                    claims.append(claim)
+        return claims
 
     def certifiable_reports(self, threshold: BasisPoints) -> list[Claim]:
         """List the results' reports and the handovers for which the attacker can build a certificate."""
@@ -253,7 +253,11 @@ class Coalition:
             return None
         signed_hash = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
         collected = self._collect_signatures(claim)
-        signatures = {operator: each for operator, each in collected.items() if operator in table.members}
+        signatures = {
+            operator: operator_signature
+            for operator, operator_signature in collected.items()
+            if operator in table.members
+        }
         if not signatures:
             return EcdsaCertificate(claim.reference_timestamp, signed_hash, b"")
         if isinstance(table, EcdsaOperatorTable):

@@ -187,8 +187,8 @@ class Mutator:
             kind, path = self.random.choice(donors)
             if not self._seen[kind]:
                 continue
-            found = values_at_path(self._fields[kind][()], self.random.choice(self._seen[kind]), path)
-            others = [value for value in found if value != present and matches_layout(layout, value)]
+            values = values_at_path(self._fields[kind][()], self.random.choice(self._seen[kind]), path)
+            others = [value for value in values if value != present and matches_layout(layout, value)]
             if others:
                 return self.random.choice(others)
         return present

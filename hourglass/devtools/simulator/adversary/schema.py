@@ -101,10 +101,10 @@ def layout_from_schema(shape: FieldCodec | Mapping[str, Any]) -> Layout:
 
 def fields_of(layout: Layout, path: Path = ()) -> dict[Path, Layout]:
     """Return the layouts of all nested fields by path, including the given layout itself."""
-    found = {path: layout}
+    layouts = {path: layout}
     for name, child in child_fields(layout):
-        found |= fields_of(child, (*path, name))
-    return found
+        layouts |= fields_of(child, (*path, name))
+    return layouts
 
 
 def child_fields(layout: Layout) -> Iterator[tuple[str, Layout]]:

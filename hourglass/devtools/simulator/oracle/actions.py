@@ -73,7 +73,11 @@ class ActionOracle:
         definition = state.workflows[state.executions[execution_id].workflow_id].definition_hash
         if not signed.result.startswith(b"\3" + due.to_bytes(8)):
             return "the value has another format or timestamp"
-        own = (each.observation.value[HEADER_BYTES:] for each in observed if each.operator == signed.operator)
+        own = (
+            observer.observation.value[HEADER_BYTES:]
+            for observer in observed
+            if observer.operator == signed.operator
+        )
         if signed.result[HEADER_BYTES:] not in (definition + value for value in own):
             return "it has not computed that action itself"
         return None

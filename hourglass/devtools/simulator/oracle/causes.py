@@ -42,14 +42,14 @@ def trigger_events_in_block(mined: MinedBlock, state_machine: Address) -> list[T
     def position(tx_hash: bytes, log_index: int) -> int:
         return sum(index < log_index and other == tx_hash for index, other in order)
 
-    found: list[TriggerEvent] = []
+    events: list[TriggerEvent] = []
     for number, log in enumerate(mined.logs):
         # In the in-memory ledger, all logs from one call to an emitter share a log index.
         same_index_count = sum(
             (other.tx_hash, other.log_index) == (log.tx_hash, log.log_index) for other in mined.logs[:number]
         )
         place = position(log.tx_hash, log.log_index) + same_index_count
-        found.append(TriggerEvent(log.emitter, log.tx_hash, place, log.topics, log.data))
+        events.append(TriggerEvent(log.emitter, log.tx_hash, place, log.topics, log.data))
     for logged in mined.events:
         if isinstance(done := logged.event, PhaseCompleted):
             workflow = mined.state.workflows[mined.state.executions[done.execution_id].workflow_id]
@@ -68,8 +68,8 @@ def trigger_events_in_block(mined: MinedBlock, state_machine: Address) -> list[T
             )
             place = position(logged.tx_hash, logged.log_index)
             data = abi.encode(PHASE_COMPLETED_DATA, fields)
-            found.append(TriggerEvent(state_machine, logged.tx_hash, place, topics, data))
-    return found
+            events.append(TriggerEvent(state_machine, logged.tx_hash, place, topics, data))
+    return events
 
 
 def decode_claimed_event(payload: bytes) -> TriggerEvent | None:

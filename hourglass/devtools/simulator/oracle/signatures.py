@@ -345,7 +345,7 @@ class Oracle:
         machine_settings = self.history.ledger.home
         state = head.mined.state
         phase = state.workflows[execution.workflow_id].definition.phases[index]
-        found: list[bytes] = []
+        results: list[bytes] = []
         for terms in self._possible_attempt_parameters(head, execution, index):
             slot = ObservationSlot(
                 machine_settings.chain_id,
@@ -355,8 +355,8 @@ class Oracle:
                 Attempt(terms.attempt),
                 Tick(0),
             )
-            found += self._certifiable_results(state, slot, terms, phase)
-        return found
+            results += self._certifiable_results(state, slot, terms, phase)
+        return results
 
     def _certifiable_results(
         self, state: ContractState, slot: ObservationSlot, terms: AttemptParameters, phase: PhaseDefinition
@@ -636,7 +636,9 @@ def _check_tolerance(
         return None
     number = decode_trailing_int(signed.result)
     own = [
-        decode_trailing_int(each.observation.value) for each in observed if each.operator == signed.operator
+        decode_trailing_int(observer.observation.value)
+        for observer in observed
+        if observer.operator == signed.operator
     ]
     if any(abs(number - value) <= (allowed_distance(phase, value) or 0) for value in own):
         return None
@@ -650,7 +652,9 @@ def _follows_short_proposal(
     if not signed.slot.tick or is_keyed(phase) or signed.slot.round % len(state.aggregators):
         return False
     start = HEADER_BYTES if phase.is_stream else 0
-    own = (each.observation.value[start:] for each in observed if each.operator == signed.operator)
+    own = (
+        observer.observation.value[start:] for observer in observed if observer.operator == signed.operator
+    )
     return signed.result[start:] in own
 
 

@@ -147,7 +147,7 @@ class VaultOracle:
             if StreamId(key.execution, key.phase, key.attempt) == stream
             for operators in ticks.values()
         )
-        return sum(3 * table.weight_of(each)[0] > 2 * table.total_weights[0] for each in signers)
+        return sum(3 * table.weight_of(signer)[0] > 2 * table.total_weights[0] for signer in signers)
 
     def _check_undercharges(self, books: VaultBooks, calm_since: float) -> Iterator[str]:
         """Check that the ticks are charged whose certificate an honest aggregator held until the refund was due."""

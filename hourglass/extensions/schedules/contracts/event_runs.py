@@ -69,16 +69,16 @@ class EventRunReader:
         assert occurrence.event is not None
         head = (await chain.head()).number
         event = occurrence.event
-        found = list[FoundRun]()
+        runs = list[FoundRun]()
         for _ in range(MAX_RETRIES + 1):
             starts = await self._find_starts(
                 chain, Occurrence(occurrence.schedule, occurrence.at, event), head
             )
-            found += [await self._read_run(chain, accounts, started, head) for started in starts]
-            if not starts or not found[-1].run.results:
+            runs += [await self._read_run(chain, accounts, started, head) for started in starts]
+            if not starts or not runs[-1].run.results:
                 break
-            event = as_retry_of(found[-1].view.execution_id, occurrence.event)
-        return found
+            event = as_retry_of(runs[-1].view.execution_id, occurrence.event)
+        return runs
 
     def forget(self) -> None:
         """Search for starts afresh, because the contract knows one that the endpoint has omitted."""
@@ -107,13 +107,13 @@ class EventRunReader:
     async def _find_starts(self, chain: Chain, payload: Occurrence, head: BlockNumber) -> list[ChainLog]:
         assert payload.event is not None
         first, settled = self._settled_starts.get(payload, (BlockNumber(payload.at), []))
-        found = list(settled)
+        starts = list(settled)
         read = started_logs_reader(chain, payload.schedule, payload.event)
         async for _, logs in search_in_ranges(read, first, head):
-            found += [log for log in logs if await self._is_for_event(chain, log, payload.event)]
+            starts += [log for log in logs if await self._is_for_event(chain, log, payload.event)]
         if (unsettled := BlockNumber(head - UNSETTLED_BLOCKS)) > first:
-            self._settled_starts[payload] = unsettled, [log for log in found if log.block < unsettled]
-        return found
+            self._settled_starts[payload] = unsettled, [log for log in starts if log.block < unsettled]
+        return starts
 
     async def _is_for_event(self, chain: Chain, started: ChainLog, event: StartingEvent) -> bool:
         """Return True if a `Started` log is for exactly this event, and not for another of the same transaction."""
@@ -142,13 +142,13 @@ class EventRunReader:
         state, events = await _read_ended(chain, view, started.block, head)
         causes = await read_miss_causes(chain, definition, events)
         consumers = await _read_consumers(accounts, version) if causes else frozenset()
-        found = FoundRun(
+        found_run = FoundRun(
             EventRun(state, definition, view.started_at, causes, consumers, is_sponsored), view, version
         )
         # An execution that missed nothing is not asked for again.
         if causes and events[-1].block < head - UNSETTLED_BLOCKS:
-            self._settled_runs[execution_id] = found
-        return found
+            self._settled_runs[execution_id] = found_run
+        return found_run
 
 
 async def read_ended_run(chain: Chain, view: ExecutionView, definition: WorkflowDefinition) -> EventRun:

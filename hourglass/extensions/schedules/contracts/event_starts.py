@@ -77,22 +77,24 @@ class EventStart:
 
     async def prepare_next(self) -> Prepared:
         """Return the call that restarts or resumes an event that has an execution, or the reason to send none."""
-        found = await self.reader.read(self.chain, self.accounts, self.occurrence)
-        if not found:
+        found_runs = await self.reader.read(self.chain, self.accounts, self.occurrence)
+        if not found_runs:
             return await self._replace_early()
-        latest = found[-1]
+        latest = found_runs[-1]
         is_running = latest.view.status is ExecutionStatus.RUNNING
         if is_running and latest.run.is_sponsored:
-            return await self._restart_overdue(found)
+            return await self._restart_overdue(found_runs)
         if is_running and not _is_retry(latest.view):
-            return await self._replace_strangers(found)
+            return await self._replace_strangers(found_runs)
         at, now = await self._read_times()
-        need = await self._find_need(found, at.time, now)
+        need = await self._find_need(found_runs, at.time, now)
         ready = self._check_need(need, at.time, now) or await self._simulate_next(latest)
-        ready = await self._check_objections(ready, found, need, at, now)
+        ready = await self._check_objections(ready, found_runs, need, at, now)
         if isinstance(ready, StartOccurrence):
             return ready
-        last_own = next((each for each in reversed(found) if each.run.is_sponsored), latest)
+        last_own = next(
+            (found_run for found_run in reversed(found_runs) if found_run.run.is_sponsored), latest
+        )
         return replace(ready, execution=last_own.view.execution_id)
 
     async def _simulate_next(self, latest: FoundRun) -> Prepared:
@@ -113,7 +115,7 @@ class EventStart:
     async def _find_need(self, found: Sequence[FoundRun], event_time: int, now: int) -> Need:
         event = self._event
         facts = EventFacts(
-            event_time, event.topics, max_start_delay_s(event.topics), [each.run for each in found]
+            event_time, event.topics, max_start_delay_s(event.topics), [found_run.run for found_run in found]
         )
         need = find_need(facts, now)
         if need.step in (Step.WAIT, Step.NOTHING, Step.DISMISSED) or not (
@@ -156,7 +158,7 @@ class EventStart:
         if isinstance(ready, StartRejection):
             return ready
         reason = need.reason or Reason.RETRY_REFUSED
-        earlier = [each.view for each in found if each.run.results]
+        earlier = [found_run.view for found_run in found if found_run.run.results]
         if self.accounts is None:
             detail = f"{need.detail} This aggregator cannot resume it without `chain.deliveries`."
             return StartRejection(reason, detail, is_over=True, is_abandoned=True) if earlier else ready
@@ -212,7 +214,7 @@ class EventStart:
     async def _restart_overdue(self, found: Sequence[FoundRun]) -> Prepared:
         """Restart the overdue execution of a third party's schedule, whose timeout an aggregator may never pay for."""
         running = found[-1]
-        paid = sum(each.run.is_sponsored for each in found)
+        paid = sum(found_run.run.is_sponsored for found_run in found)
         shortest_s = min(phase.timeout_s for phase in running.version.definition.phases)
         age_s = running.view.as_of - running.view.started_at
         if paid >= MAX_FAILED_EXECUTIONS or age_s <= max(shortest_s, wait_after_failures_s(paid) - 1):
@@ -230,7 +232,7 @@ class EventStart:
     async def _replace_strangers(self, found: Sequence[FoundRun]) -> Prepared:
         """Replace a third party's execution if it is overdue, or has a stream, which operators refuse to run for it."""
         *earlier, running = found
-        if any(each.run.is_sponsored for each in earlier):
+        if any(found_run.run.is_sponsored for found_run in earlier):
             at, now = await self._read_times()
             if (await self._find_need(earlier, at.time, now)).step is Step.LOST:
                 return PENDING  # A third party's restart revives no event that was given up.

@@ -130,9 +130,9 @@ class LogBasedSchedules(Schedules, ABC):
             return StartRejection(Reason.UNKNOWN_EXECUTION, "", is_over=True)
         for index in sorted(execution.resolved):
             data = load_contract("EventSchedule").encode_call("pay", begun.execution_id, index)
-            found = await self.simulate(sender, begun.schedule, data)
-            if not isinstance(found, StartRejection) or found.reason is Reason.SCHEDULE_UNPAID:
-                return found
+            simulated = await self.simulate(sender, begun.schedule, data)
+            if not isinstance(simulated, StartRejection) or simulated.reason is Reason.SCHEDULE_UNPAID:
+                return simulated
         return StartRejection(
             Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING
         )
@@ -143,10 +143,10 @@ class LogBasedSchedules(Schedules, ABC):
         """Simulate the start or restart of an occurrence. Return the call to send or the reason why it would fail."""
         if occurrence.event is not None:
             return await self._prepare_event_start(occurrence, sender, accounts)
-        found = await self.simulate(sender, occurrence.schedule, encode_start(occurrence))
-        if isinstance(found, StartRejection) and found.is_over:
-            return found
-        return await self._check_overlap(occurrence, accounts) or found
+        simulated = await self.simulate(sender, occurrence.schedule, encode_start(occurrence))
+        if isinstance(simulated, StartRejection) and simulated.is_over:
+            return simulated
+        return await self._check_overlap(occurrence, accounts) or simulated
 
     async def _check_overlap(
         self, occurrence: Occurrence, accounts: Accounts | None
@@ -177,17 +177,19 @@ class LogBasedSchedules(Schedules, ABC):
         simulate = partial(self.simulate, sender, schedule)
         read_version = partial(self._latest_version, schedule)
         start = EventStart(self.chain, accounts, self._runs, occurrence, simulate, read_version)
-        found = await simulate(encode_start(occurrence))
-        if isinstance(found, StartRejection) and not found.is_over:
-            return await start.check_first(found)
-        if isinstance(found, StartRejection) and found.detail.startswith(PAYLOAD_TOO_LARGE):
+        simulated = await simulate(encode_start(occurrence))
+        if isinstance(simulated, StartRejection) and not simulated.is_over:
+            return await start.check_first(simulated)
+        if isinstance(simulated, StartRejection) and simulated.detail.startswith(PAYLOAD_TOO_LARGE):
             # The first two builds of the schedule hash no data, so they also reject events that a scan lets through.
-            return replace(found, reason=Reason.EVENT_TOO_LONG, is_abandoned=True)
+            return replace(simulated, reason=Reason.EVENT_TOO_LONG, is_abandoned=True)
         is_first_release = await self.minimum_event_value(schedule) is None
-        if isinstance(found, StartOccurrence):
-            return await start.check_first(replace(found, is_paid=found.is_paid and not is_first_release))
-        if is_first_release or not found.detail.startswith(ALREADY_STARTED):
-            return found
+        if isinstance(simulated, StartOccurrence):
+            return await start.check_first(
+                replace(simulated, is_paid=simulated.is_paid and not is_first_release)
+            )
+        if is_first_release or not simulated.detail.startswith(ALREADY_STARTED):
+            return simulated
         return await start.prepare_next()
 
     async def _latest_version(self, schedule: Address) -> RegisteredWorkflow | None:
@@ -219,10 +221,10 @@ class LogBasedSchedules(Schedules, ABC):
                 )
                 is_alive = triggers[0][0].block >= unstarted_from or starts.has_any(transaction)
                 if is_alive and not starts.has_served(transaction, len(triggers)):
-                    for found in _to_occurrences(
+                    for occurrence in _to_occurrences(
                         schedule, triggers, await self.chain.transaction_logs(transaction)
                     ):
-                        yield found
+                        yield occurrence
 
     async def scan_events(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> EventScan:
         """Find the events that trigger the given schedules.
@@ -231,7 +233,7 @@ class LogBasedSchedules(Schedules, ABC):
         """
         newest = await self.scan_head()
         waiting = tuple(waiting)
-        found = list[Occurrence]()
+        occurrences = list[Occurrence]()
         long_events = list[LongEvent]()
         through = newest.number
         earliest = await self._catch_up_start_block(newest, waiting) if since is None else since
@@ -246,8 +248,8 @@ class LogBasedSchedules(Schedules, ABC):
             self._transaction_logs[schedule.address] = kept = {}
             for tx_hash, triggers in _by_transaction(matches.logs).items():
                 kept[tx_hash] = await self._logs_of_transaction(tx_hash, [log for log, _ in triggers], known)
-                found += _to_occurrences(schedule, triggers, kept[tx_hash])
-        return EventScan(through, tuple(found), earliest, tuple(long_events))
+                occurrences += _to_occurrences(schedule, triggers, kept[tx_hash])
+        return EventScan(through, tuple(occurrences), earliest, tuple(long_events))
 
     async def _catch_up_start_block(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
         oldest = min((schedule.since for schedule in waiting), default=head.number)
@@ -260,7 +262,7 @@ class LogBasedSchedules(Schedules, ABC):
         contract = load_contract("EventSchedule")
         head = await self.chain.head()
         first = await estimate_span_start_block(self.chain, head, BlockSpan(CATCH_UP_S, 2_000))
-        found = []
+        executions = []
         for schedule in waiting:
             started = []
             paid = set()
@@ -270,10 +272,10 @@ class LogBasedSchedules(Schedules, ABC):
                         started.append(ExecutionId(execution_id))
                     case "Paid", {"executionId": execution_id}:
                         paid.add(execution_id)
-            found += [
+            executions += [
                 StartedExecution(schedule.address, started_id, started_id in paid) for started_id in started
             ]
-        return tuple(found)
+        return tuple(executions)
 
     async def occurrence_outcomes(
         self, schedule: Address, since: BlockNumber
@@ -293,10 +295,10 @@ class LogBasedSchedules(Schedules, ABC):
         """
         wanted = _wanted_topics(schedule)
         earliest = first
-        (found, long_events), first = await self._reuse_last_scan(schedule, earliest, head)
+        (trigger_logs, long_events), first = await self._reuse_last_scan(schedule, earliest, head)
         # A scan that reuses nothing asks the endpoint, because it must find what the watcher's query has omitted.
         is_reusing = first > earliest
-        while first <= head.number and len(found) < MAX_EVENTS_PER_SCAN:
+        while first <= head.number and len(trigger_logs) < MAX_EVENTS_PER_SCAN:
             size = self._blocks.get(schedule.address, INITIAL_BLOCK_RANGE)
             last = BlockNumber(min(head.number, first + size - 1))
             logs = self.followed_logs(schedule.emitter, wanted, first, last) if is_reusing else None
@@ -305,10 +307,10 @@ class LogBasedSchedules(Schedules, ABC):
             self._blocks[schedule.address] = _next_range_size(size, last - first + 1, len(logs))
             first = BlockNumber(last + 1)
             matches = await self._match(schedule, logs)
-            found += matches.logs
+            trigger_logs += matches.logs
             long_events += matches.long_events
             del long_events[:-MAX_EVENTS_PER_SCAN]
-        return _Matches(found, long_events), BlockNumber(first - 1)
+        return _Matches(trigger_logs, long_events), BlockNumber(first - 1)
 
     async def _match(self, schedule: EventSchedule, logs: Iterable[ChainLog]) -> _Matches:
         """Apply the parts of a schedule's filter that a log query cannot express."""
@@ -342,7 +344,9 @@ class LogBasedSchedules(Schedules, ABC):
         block_s = (head.timestamp - end.timestamp) / max(1, head.number - end.number)
         unread = BlockNumber(max(first, end.number + 1 - REREAD_SPAN.to_blocks(block_s)))
         logs = [entry for entry in known.logs if first <= entry[0].block < unread]
-        return _Matches(logs, [each for each in known.long_events if first <= each.block < unread]), unread
+        return _Matches(
+            logs, [long_event for long_event in known.long_events if first <= long_event.block < unread]
+        ), unread
 
     async def _topics_with_origin(self, result: ChainLog) -> tuple[bytes, ...]:
         """Return a result log's topics, extended with the result's workflow and phase."""
@@ -360,8 +364,8 @@ class LogBasedSchedules(Schedules, ABC):
         Cached logs are used if they include the log `wanted`. The cache avoids one request per event at every new
         block.
         """
-        found = known.get(tx_hash, ())
-        return found if all(log in found for log in wanted) else await self.chain.transaction_logs(tx_hash)
+        logs = known.get(tx_hash, ())
+        return logs if all(log in logs for log in wanted) else await self.chain.transaction_logs(tx_hash)
 
     async def logs(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber

@@ -44,9 +44,9 @@ class PageRotation:
         last_page_start = max(1, count - size + 1)
         other_pages = -(-(last_page_start - 1) // size)
         page_count = min(other_pages, MAX_PAGES_PER_POLL - 1)
-        found = [1 + (self._offset + offset) % other_pages * size for offset in range(page_count)]
+        page_starts = [1 + (self._offset + offset) % other_pages * size for offset in range(page_count)]
         self._offset = (self._offset + page_count) % max(1, other_pages)
-        return [last_page_start, *found] if count else []
+        return [last_page_start, *page_starts] if count else []
 
 
 @dataclass(slots=True)
@@ -97,12 +97,12 @@ class ScheduleList:
         A failed batch is retried in smaller batches. A schedule is unreadable if reading it takes too much gas, or if a
         reorg has removed it.
         """
-        found: dict[Address, ScheduleOverview] = {}
+        overviews: dict[Address, ScheduleOverview] = {}
         at = refused = 0
         while at < len(addresses) and refused < MAX_FAILED_REQUESTS:
             batch = addresses[at : at + self._batch_size]
             try:
-                found |= {overview.schedule: overview for overview in await self.read_overviews(batch)}
+                overviews |= {overview.schedule: overview for overview in await self.read_overviews(batch)}
             except ChainError as error:
                 if not may_succeed_with_smaller_batch(error):
                     raise
@@ -115,7 +115,7 @@ class ScheduleList:
                 continue
             at += len(batch)
             self._batch_size = min(2 * self._batch_size, PAGE_SIZE)
-        return found
+        return overviews
 
     async def _check_workflows(self) -> None:
         """Check which schedules refer to a registered workflow. Only these schedules can start executions."""

@@ -79,14 +79,14 @@ class ContractLists(DeployedContract):
                 return await self._read_funded_schedules(
                     self._for_events.next_page_starts(count, ADDRESS_PAGE_SIZE), for_events=True
                 )
-        found = await self._read_all_event_schedules()
-        if found is None:
+        addresses = await self._read_all_event_schedules()
+        if addresses is None:
             await self._scan_creation_logs()
             schedules = self._created_event_schedules()
-        elif len(found) <= MAX_FULL_READ:
-            return list(found)
+        elif len(addresses) <= MAX_FULL_READ:
+            return list(addresses)
         else:
-            schedules = [schedule for schedule, wei in found.items() if wei]
+            schedules = [schedule for schedule, wei in addresses.items() if wei]
         page_starts = self._for_events.next_page_starts(len(schedules), PAGE_SIZE)
         return [address for first in page_starts for address in schedules[first - 1 : first - 1 + PAGE_SIZE]]
 
@@ -95,9 +95,9 @@ class ContractLists(DeployedContract):
 
         If the list is very long, schedules without funds may be omitted.
         """
-        found = await self._read_all_event_schedules()
-        if found is not None:
-            return list(found)
+        addresses = await self._read_all_event_schedules()
+        if addresses is not None:
+            return list(addresses)
         if not await self.supports_pagination():
             while not await self._scan_creation_logs():
                 pass
@@ -117,11 +117,11 @@ class ContractLists(DeployedContract):
 
     async def _read_funded_schedules(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
         """Return the funded schedules on the pages that start at the indexes in `firsts`."""
-        found: list[Address] = []
+        funded_schedules: list[Address] = []
         for first in firsts:
             funded, _ = await self.read("funded", first, ADDRESS_PAGE_SIZE, for_events)
-            found += _nonzero_addresses(funded)
-        return found
+            funded_schedules += _nonzero_addresses(funded)
+        return funded_schedules
 
     # ── Fallback for lists that are too large for one call ────────────────────────────────────────────
 

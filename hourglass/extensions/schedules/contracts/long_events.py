@@ -33,23 +33,23 @@ async def find_long_events(
 
     `scan` is the schedule's catch-up scan. Only the blocks that it has not covered are searched.
     """
-    found = list(scan.long_events)
+    long_events = list(scan.long_events)
     # A result always fits. Narrow ranges would spend the queries that a service's other searches need.
     if is_phase_result_log(schedule.topics) or narrow_range_of(chain):
-        return tuple(found)
+        return tuple(long_events)
     first = schedule.since
     if first < scan.first:
         first = await first_block_since(chain, head, head.timestamp - MAX_EVENT_AGE_S, first)
     for start, end in ((max(first, scan.through + 1), head.number), (first, scan.first - 1)):
-        found += await _search(chain, schedule, BlockNumber(start), BlockNumber(end))
-    return tuple(sorted(found)[-MAX_EVENTS_PER_SCAN:])
+        long_events += await _search(chain, schedule, BlockNumber(start), BlockNumber(end))
+    return tuple(sorted(long_events)[-MAX_EVENTS_PER_SCAN:])
 
 
 async def _search(
     chain: Chain, schedule: EventSchedule, first: BlockNumber, last: BlockNumber
 ) -> list[LongEvent]:
     read = partial(chain.logs_matching, schedule.emitter, schedule.topics)
-    found = list[LongEvent]()
+    long_events = list[LongEvent]()
     ranges = 0
     log_count = 0
     log_bytes = 0
@@ -57,13 +57,13 @@ async def _search(
         read, first, last, newest_first=True, size=RangeSize(INITIAL_BLOCK_RANGE)
     ):
         matching = (log for log in logs if meets_minimum(schedule.at_least, log))
-        found += filter(None, map(LongEvent.from_log, matching))
+        long_events += filter(None, map(LongEvent.from_log, matching))
         ranges = ranges + 1
         log_count = log_count + len(logs)
         log_bytes += sum(len(log.data) for log in logs)
         if ranges >= MAX_RANGES or log_count >= MAX_LOGS or log_bytes >= MAX_LOG_BYTES:
             break
-    return found
+    return long_events
 
 
 def describe_long_events(events: Sequence[LongEvent]) -> str:

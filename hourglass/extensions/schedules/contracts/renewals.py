@@ -154,12 +154,12 @@ class Renewals(RenewalAccounts):
 
     async def find_addresses(self, creator: Address) -> dict[Address, Build]:
         """Return the address that each deployed factory gives the creator's account, latest first."""
-        found: dict[Address, Build] = {}
+        builds_by_address: dict[Address, Build] = {}
         for build, factory in self._factories.items():
             if await self.chain.has_code(factory):
                 (address,) = await self.chain.view(build.contract, factory, "accountOf", str(creator))
-                found[Address(address)] = build
-        return found
+                builds_by_address[Address(address)] = build
+        return builds_by_address
 
     async def _read_account(self, creator: Address, address: Address) -> RenewalAccount:
         chain = self.chain

@@ -53,8 +53,8 @@ class Sponsors:
 
     async def vault(self) -> AtCostVault | None:
         """Return the current vault if it charges gas at cost."""
-        found = await FeeVault.find(self.chain)
-        return None if found is None else await self.as_at_cost(found.address)
+        fee_vault = await FeeVault.find(self.chain)
+        return None if fee_vault is None else await self.as_at_cost(fee_vault.address)
 
     async def as_at_cost(self, address: Address) -> AtCostVault | None:
         """Return the current vault, whose address is given, if it charges gas at cost."""

@@ -74,7 +74,9 @@ async def _diagnose_starts(
     if overview.is_for_events:
         runs = tuple([await _mark_retry(schedules, run) for run in runs])
     if overview.demand is not None:
-        others = [each for each in await schedules.list_sharing(overview.owner) if each.schedule != address]
+        others = [
+            other for other in await schedules.list_sharing(overview.owner) if other.schedule != address
+        ]
         overview, *_ = share_balances([overview, *others])
     now = (await schedules.chain.head()).timestamp
     if await schedules.chain.latest_workflow(overview.creator, overview.workflow) is None:

@@ -131,18 +131,18 @@ def estimate_demand(usage: Usage, funding: Funding) -> Demand:
 
 def forecast_balance(sponsor: PayerAccount, demands: Sequence[Demand], start: int) -> Runway:
     """Return the time from which a balance may fail to pay for a start of these schedules."""
-    idle_wei = sum(each.idle_wei for each in demands)
-    daily_wei = sum(each.daily_wei for each in demands)
+    idle_wei = sum(demand.idle_wei for demand in demands)
+    daily_wei = sum(demand.daily_wei for demand in demands)
     # Today's spending also shows what no schedule's record does, such as the owner's own starts. A long stream pays for
     # all of its ticks on one day.
-    busiest_wei = sum(each.idle_wei * max(1, 1 / (each.load.idle_starts or 1)) for each in demands)
+    busiest_wei = sum(demand.idle_wei * max(1, 1 / (demand.load.idle_starts or 1)) for demand in demands)
     further_wei = max(0, sponsor.spent_today - busiest_wei * ROUTINE_TOLERANCE)
     is_surge = (
-        further_wei - SURGE_PAYMENTS * max(each.start_wei for each in demands) > SURGE_FACTOR * daily_wei
+        further_wei - SURGE_PAYMENTS * max(demand.start_wei for demand in demands) > SURGE_FACTOR * daily_wei
     )
     rate = SpendingRate(
         max(min(daily_wei, sponsor.budget), further_wei and idle_wei + further_wei),
-        is_surge or any(each.further.is_too_early for each in demands),
+        is_surge or any(demand.further.is_too_early for demand in demands),
     )
-    reserve_wei = max(each.pricing.reserve([each.load]) for each in demands)
+    reserve_wei = max(demand.pricing.reserve([demand.load]) for demand in demands)
     return forecast_runway(sponsor.balance - reserve_wei, rate, start)

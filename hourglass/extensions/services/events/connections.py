@@ -66,7 +66,9 @@ class ConnectionReader:
         """Find every change of these versions' consumers."""
         window = self.window
         oldest_first = sorted(versions, key=lambda version: version.version)
-        emitters = tuple(each.address for each in (self.sources.deliveries, self.sources.reports) if each)
+        emitters = tuple(
+            contract.address for contract in (self.sources.deliveries, self.sources.reports) if contract
+        )
         kinds = (
             load_contract("Deliveries").event_topic("ConsumerSet"),
             load_contract("Reports").event_topic("RemoteConsumerSet"),

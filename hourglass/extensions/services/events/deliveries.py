@@ -93,7 +93,7 @@ class DeliveryReader:
     async def find(self, executions: Sequence[EventExecution]) -> list[Delivery]:
         """Return a delivery for each result and consumer. It is pending unless a log shows it."""
         by_chain = defaultdict[ChainId, list[Delivery]](list)
-        found = list[Delivery]()
+        deliveries = list[Delivery]()
         for execution in executions:
             for index in (*execution.payloads, *execution.empty_values):
                 for delivery in await self._list_deliveries(execution, index):
@@ -101,11 +101,11 @@ class DeliveryReader:
         for chain_id, wanted in by_chain.items():
             try:
                 if needed := [each for each in wanted if each.result or await self._starts_workflow(each)]:
-                    found += await self._add_receipts(chain_id, needed)
+                    deliveries += await self._add_receipts(chain_id, needed)
             except ChainError as error:
                 self._note_failure(chain_id, wanted, error)
-                found += wanted
-        return found
+                deliveries += wanted
+        return deliveries
 
     async def _starts_workflow(self, delivery: Delivery) -> bool:
         """Return True if the consumer is a `WorkflowStarter`. No other bundled consumer acts on an empty result."""
@@ -124,7 +124,7 @@ class DeliveryReader:
         if chain_id == self.window.chain.chain_id:
             raise error
         self.failures.append(f"The deliveries on chain {chain_id} could not be read. {error}")
-        self.unread.update(each.execution.start.execution for each in deliveries)
+        self.unread.update(delivery.execution.start.execution for delivery in deliveries)
 
     async def _list_deliveries(self, execution: EventExecution, index: PhaseIndex) -> list[Delivery]:
         source = self.window.chain.chain_id
@@ -168,16 +168,16 @@ class DeliveryReader:
             self.failures.append(
                 f"The deliveries on chain {chain_id} are unknown, because the network file lacks it."
             )
-            self.unread.update(each.execution.start.execution for each in wanted)
+            self.unread.update(delivery.execution.start.execution for delivery in wanted)
             return list(wanted)
         window = await self.window_of(chain_id)
         phases = defaultdict[bytes, set[PhaseIndex]](set)
-        for each in wanted:
-            phases[each.execution.start.execution].add(each.phase)
+        for delivery in wanted:
+            phases[delivery.execution.start.execution].add(delivery.phase)
         emitters = (contract,) if is_source else await self._list_contracts(window, contract, wanted)
         trails = {}
         first = BlockNumber(0)
-        for number, start in enumerate(sorted({each.execution.start for each in wanted})):
+        for number, start in enumerate(sorted({delivery.execution.start for delivery in wanted})):
             if not is_source and number % MAX_ALTERNATIVES == 0:
                 # Another chain's clock may differ.
                 day = await self.window.time_of(start.block) // DAY_S - 1
@@ -194,16 +194,18 @@ class DeliveryReader:
             lambda execution, receipts: phases[execution] <= {receipt.phase for receipt in receipts},
         )
         found = []
-        for each in wanted:
-            execution = each.execution.start.execution
-            receipt = next((own for own in trails[execution].items if own.phase == each.phase), None)
+        for delivery in wanted:
+            execution = delivery.execution.start.execution
+            receipt = next((own for own in trails[execution].items if own.phase == delivery.phase), None)
             if receipt is None:
-                found.append(each)
+                found.append(delivery)
                 continue
             if receipt.block > window.head.number - REORG_DEPTH:
                 self.unsettled.add(execution)
             found.append(
-                replace(each, consumer=receipt.consumer, state=DeliveryState.DELIVERED, block=receipt.block)
+                replace(
+                    delivery, consumer=receipt.consumer, state=DeliveryState.DELIVERED, block=receipt.block
+                )
             )
         return found
 
@@ -212,7 +214,7 @@ class DeliveryReader:
     ) -> tuple[Address, ...]:
         """Return a destination's deliveries contract, and the earlier ones to which these consumers are bound."""
         contracts = {current}
-        for consumer in sorted({each.original for each in wanted if each.original}):
+        for consumer in sorted({delivery.original for delivery in wanted if delivery.original}):
             key = "deliveries contract", window.chain.chain_id, consumer
             if (bound := self.memory.get(*key)) is None:
                 bound = await window.view(RESULT_FORWARDER, consumer, "deliveries") or current

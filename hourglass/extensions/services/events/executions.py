@@ -142,7 +142,7 @@ class ExecutionReader:
         """Return a log's position in its transaction. Raises LookupsSpentError."""
 
         async def read() -> list[int]:
-            return [each.log_index for each in await read_receipt(self.window, log)]
+            return [logged.log_index for logged in await read_receipt(self.window, log)]
 
         subject = f"logs of {log.transaction.hex()} in {log.block}"
         indices = await self.memory.look_up(self.window, subject, read)
@@ -170,8 +170,14 @@ class ExecutionReader:
 async def read_receipt(window: Window, log: TriggerLog) -> tuple[ChainLog, ...]:
     """Return all logs of an event's transaction. Raises ChainError."""
     logs = await window.chain.transaction_logs(TxHash(log.transaction))
-    same = (each for each in logs if (each.block, each.log_index) == (log.block, log.log_index))
-    if not any(digest_log(each.emitter, each.topics, each.data) == log.digest for each in same):
+    same = (
+        candidate
+        for candidate in logs
+        if (candidate.block, candidate.log_index) == (log.block, log.log_index)
+    )
+    if not any(
+        digest_log(candidate.emitter, candidate.topics, candidate.data) == log.digest for candidate in same
+    ):
         detail = f"The endpoint's receipt of transaction 0x{log.transaction.hex()} lacks one of its logs."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)
     return logs
@@ -200,5 +206,5 @@ def has_miss(execution: EventExecution) -> bool:
 
 def _has_ended(_execution: bytes, events: Sequence[LoggedEvent]) -> bool:
     return any(
-        isinstance(each.event, WorkflowCompleted | WorkflowFailed | WorkflowCancelled) for each in events
+        isinstance(logged.event, WorkflowCompleted | WorkflowFailed | WorkflowCancelled) for logged in events
     )

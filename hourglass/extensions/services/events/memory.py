@@ -61,7 +61,7 @@ class AccountMemory:
 
     def count_items(self) -> int:
         """Return a measure of the memory in use."""
-        return sum(len(each) if isinstance(each, LogSearch) else 1 for each in self._values.values())
+        return sum(len(value) if isinstance(value, LogSearch) else 1 for value in self._values.values())
 
     def get(self, *key: Hashable) -> Any:
         """Return a value that this reading or the previous one has used, or None."""

@@ -155,7 +155,9 @@ class NeedReader:
 
     def _has_open_schedule(self, executions: Sequence[EventExecution]) -> bool:
         """Return True if the schedule of the last scheduled execution has not ended. No other can retry it."""
-        scheduled = [self.schedules[each.start.initiator] for each in executions if not each.is_manual]
+        scheduled = [
+            self.schedules[execution.start.initiator] for execution in executions if not execution.is_manual
+        ]
         return bool(scheduled) and ((limits := scheduled[-1].limits) is None or limits.runs > 0)
 
     async def _is_of_first_release(self, schedule: Address) -> bool:
@@ -263,7 +265,10 @@ class NeedReader:
 def _after_manual_run(need: Need, history: EventHistory) -> Need | None:
     """Return the need of an event that aggregators no longer start, because the creator's execution has a result."""
     if not (
-        manual := next((each for each in history.executions if each.is_manual and each.run.results), None)
+        manual := next(
+            (execution for execution in history.executions if execution.is_manual and execution.run.results),
+            None,
+        )
     ):
         return None
     if need.step is Step.START:
@@ -277,7 +282,9 @@ def _after_manual_run(need: Need, history: EventHistory) -> Need | None:
 
 
 def _list_resumed(history: EventHistory) -> list[EventExecution]:
-    return [each for each in history.executions if each.run.results and not each.is_manual]
+    return [
+        execution for execution in history.executions if execution.run.results and not execution.is_manual
+    ]
 
 
 def _is_plain(history: EventHistory) -> bool:

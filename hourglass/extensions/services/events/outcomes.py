@@ -36,7 +36,7 @@ def judge_event(history: EventHistory, now: int) -> ServiceEvent:
     """Return an event's entry in the account, at a chain time."""
     log = history.log
     verdict = _decide(history, now)
-    executions = tuple(each.start.execution for each in history.executions)
+    executions = tuple(execution.start.execution for execution in history.executions)
     entry = ServiceEvent(
         verdict.outcome, log.transaction, log.block, log.log_index, history.index, executions
     )
@@ -128,7 +128,8 @@ def _is_served(history: EventHistory) -> bool:
         history.need.step is Step.NOTHING and _find_lost_work(history) is None
     )
     is_delivered = all(
-        each.state in (DeliveryState.DELIVERED, DeliveryState.VOID) for each in _open_deliveries(history)
+        delivery.state in (DeliveryState.DELIVERED, DeliveryState.VOID)
+        for delivery in _open_deliveries(history)
     )
     return is_decided and is_delivered and not history.is_unread
 
@@ -141,7 +142,7 @@ def _open_deliveries(history: EventHistory) -> list[Delivery]:
         if delivery.is_expected
         and (
             delivery.state is not DeliveryState.LOST
-            or not any(_has_decided_again(history, each, delivery) for each in history.executions)
+            or not any(_has_decided_again(history, execution, delivery) for execution in history.executions)
         )
     ]
 
@@ -169,7 +170,7 @@ def _has_decided_again(history: EventHistory, execution: EventExecution, lost: D
         return True
     # Any other retry has an empty result in place of the calls, without running their phase.
     started_at = min(map(execution.earliest_start, execution.run.results), default=0)
-    earlier = [each for each in history.deliveries if each.execution.start < execution.start]
+    earlier = [delivery for delivery in history.deliveries if delivery.execution.start < execution.start]
     is_given_up = (
         execution.is_by_owner and _may_run_again(lost, earlier) and (lost.expires_at or 0) < started_at
     )
@@ -196,7 +197,7 @@ def _may_run_again(lost: Delivery, earlier: Sequence[Delivery]) -> bool:
     return (
         lost.is_on_source
         and lost.expires_at is not None
-        and all(each.state is DeliveryState.LOST for each in earlier if each.name in names)
+        and all(delivery.state is DeliveryState.LOST for delivery in earlier if delivery.name in names)
     )
 
 
@@ -220,7 +221,7 @@ def _find_lost_work(history: EventHistory) -> tuple[Reason, str] | None:
     if need.step is Step.LOST:
         assert need.reason is not None
         return need.reason, need.detail
-    scheduled = [each for each in history.executions if not each.is_manual]
+    scheduled = [execution for execution in history.executions if not execution.is_manual]
     if not scheduled or not (skipped := _find_wrong_skips(history, latest := scheduled[-1])):
         return None
     subject = f"Phase {latest.name_of(skipped[0])!r} of execution {latest.label} was skipped at its deadline"
@@ -325,7 +326,7 @@ def _retry_command(history: EventHistory) -> str:
 
 
 def _dismiss_command(history: EventHistory) -> str:
-    if any(each.is_open_call for each in history.deliveries):
+    if any(delivery.is_open_call for delivery in history.deliveries):
         return ""
     if history.executions:
         return f"hourglass workflow cancel --dismiss {history.executions[-1].label}"

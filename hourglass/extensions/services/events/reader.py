@@ -66,7 +66,7 @@ class AccountReading(NamedTuple):
             for execution in history.executions
             if history.is_refused(execution)
         )
-        return frozenset(chain.from_iterable(each.executions for each in self.account.entries)).difference(
+        return frozenset(chain.from_iterable(entry.executions for entry in self.account.entries)).difference(
             refused
         )
 
@@ -219,7 +219,9 @@ class _Audit:
             own = (found.get(start.execution) for start, claimed in group.starts if claimed == index)
             # Operators refuse an execution that precedes its event, as one can after a reorg.
             executions = tuple(
-                each for each in own if each and (each.start.block >= matched.log.block or each.run.results)
+                execution
+                for execution in own
+                if execution and (execution.start.block >= matched.log.block or execution.run.results)
             )
             histories.append(
                 EventHistory(
@@ -257,7 +259,7 @@ class _Audit:
             return history
         try:
             history = await self.needs.add_dismissal(history)
-            executions = [await self._explain(each, history) for each in history.executions]
+            executions = [await self._explain(execution, history) for execution in history.executions]
             return await self.needs.add_need(replace(history, executions=tuple(executions)))
         except LookupsSpentError:
             return replace(history, is_unread=True)
@@ -310,12 +312,16 @@ class _Audit:
 
     def _is_settled(self, history: EventHistory) -> bool:
         """Return True if no reorg can change the event's logs or deliveries."""
-        last = max((each.events[-1].block for each in history.executions), default=history.log.block)
+        last = max(
+            (execution.events[-1].block for execution in history.executions), default=history.log.block
+        )
         is_old = last < self.window.head.number - REORG_DEPTH
         return (
             is_old
             and self.deliveries.connections.is_complete
-            and not any(each.start.execution in self.deliveries.unsettled for each in history.executions)
+            and not any(
+                execution.start.execution in self.deliveries.unsettled for execution in history.executions
+            )
         )
 
 
@@ -330,7 +336,7 @@ def _is_given_up(history: EventHistory, delivery: Delivery) -> bool:
 def _rank(group: EventGroup, found: dict[ExecutionId, EventExecution]) -> int:
     """Return 0 for an event with a failed execution, 1 for one with a timeout, and 2 for any other."""
     executions = [found[start.execution] for start, _ in group.starts if start.execution in found]
-    own = [each for each in executions if each.is_sponsored]
-    if any(each.state.status is ExecutionStatus.FAILED for each in own):
+    own = [execution for execution in executions if execution.is_sponsored]
+    if any(execution.state.status is ExecutionStatus.FAILED for execution in own):
         return 0
     return 1 if any(map(has_miss, own)) else 2

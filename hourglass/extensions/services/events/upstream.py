@@ -128,7 +128,9 @@ class UpstreamReader:
         if policy and await self.window.view("TrustPolicy", policy, "isStarter", str(execution.initiator)):
             return True
         # A policy that omits a creator's own starter has most likely missed the replacement of a schedule.
-        return any([await authorization.acts_for_creator(each, execution.initiator) for each in creators])
+        return any(
+            [await authorization.acts_for_creator(creator, execution.initiator) for creator in creators]
+        )
 
 
 def _decode_change(log: ChainLog) -> Change | None:

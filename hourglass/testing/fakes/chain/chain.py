@@ -149,8 +149,8 @@ class MemoryChain(MockStateReads):
     async def block(self, number: BlockNumber) -> Block | None:
         """Return a block header by number, or None if this endpoint does not see the block."""
         await self.before("block")
-        found = self._visible_block(number)
-        return None if found is None else found.header
+        visible = self._visible_block(number)
+        return None if visible is None else visible.header
 
     async def agreed_head(self) -> Block:
         """Return the visible head, because the fake is one endpoint."""
@@ -211,22 +211,22 @@ class MemoryChain(MockStateReads):
         """Return an execution's state, or None if the ID is unknown."""
         await self.before("execution")
         mined_block = self._visible_head
-        found = mined_block.state.executions.get(execution_id)
-        if found is None:
+        state = mined_block.state.executions.get(execution_id)
+        if state is None:
             return None
         span = mined_block.state.execution_periods[execution_id]
-        phases = len(mined_block.state.workflows[found.workflow_id].definition.phases)
+        phases = len(mined_block.state.workflows[state.workflow_id].definition.phases)
         return ExecutionView(
             as_of=mined_block.header.timestamp,
             execution_id=execution_id,
-            workflow_id=found.workflow_id,
-            initiator=found.initiator,
-            status=found.status,
+            workflow_id=state.workflow_id,
+            initiator=state.initiator,
+            status=state.status,
             started_at=span.started_at,
             deadline=span.deadline,
-            payload=found.payload,
+            payload=state.payload,
             phase_count=phases,
-            resolved=frozenset(filter(found.is_resolved, map(PhaseIndex, range(phases)))),
+            resolved=frozenset(filter(state.is_resolved, map(PhaseIndex, range(phases)))),
         )
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
@@ -513,10 +513,14 @@ class MemoryChain(MockStateReads):
         """Return a transaction that was sent to the ledger, one that a test has described, or that of a mock event."""
         if self.ledger.receipt(tx_hash) is not None:
             return await self._sent_transaction(tx_hash)
-        found = await MockStateReads.mined_transaction(self, tx_hash) or self.ledger.find_log_transaction(
-            tx_hash
+        transaction = await MockStateReads.mined_transaction(
+            self, tx_hash
+        ) or self.ledger.find_log_transaction(tx_hash)
+        return (
+            transaction
+            if transaction is not None and transaction.block <= self._visible_head.header.number
+            else None
         )
-        return found if found is not None and found.block <= self._visible_head.header.number else None
 
     async def _sent_transaction(self, tx_hash: TxHash) -> Transaction | None:
         receipt = await self.receipt(tx_hash)
@@ -538,12 +542,12 @@ class MemoryChain(MockStateReads):
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 
     def _require_block(self, block: Block) -> MinedBlock:
-        found = self._visible_block(block.number)
-        if found is None or found.header.hash != block.hash:
+        visible = self._visible_block(block.number)
+        if visible is None or visible.header.hash != block.hash:
             raise ChainError(
                 Reason.ENDPOINT_REFUSED, f"The endpoint has no block with hash 0x{block.hash.hex()}."
             )
-        return found
+        return visible
 
     def _mock_contract(self, address: Address, block: Block) -> MemoryContract | None:
         contract = self.ledger.contracts.get(address)

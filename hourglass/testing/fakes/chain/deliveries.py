@@ -56,8 +56,8 @@ class MemoryDeliveries:
     async def events_in_block(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
         """Return the events of the block with this hash. Raises ChainError if the endpoint does not see the block."""
         await self.chain.events_in_block(block)
-        found = self.chain.ledger.get_block(block.number)
-        return () if found is None else found.deliveries
+        mined = self.chain.ledger.get_block(block.number)
+        return () if mined is None else mined.deliveries
 
     # ── State queries ─────────────────────────────────────────────────────────────────────────────────
 

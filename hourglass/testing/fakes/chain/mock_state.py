@@ -15,8 +15,8 @@ from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
 
 def mock_account(contracts: Mapping[Address, object], account: Address, block: int) -> StubContract:
     """Return an account's state at a block. The state is empty unless a test has described it."""
-    found = contracts.get(account)
-    return found.at(block) if isinstance(found, StubContract) else StubContract(account)
+    mock = contracts.get(account)
+    return mock.at(block) if isinstance(mock, StubContract) else StubContract(account)
 
 
 def find_mock_transaction(
@@ -24,9 +24,11 @@ def find_mock_transaction(
 ) -> Transaction | None:
     """Return the transaction with this hash from any account's "transactions", or None."""
     listed = (
-        found for account in contracts for found in mock_account(contracts, account, block).transactions
+        transaction
+        for account in contracts
+        for transaction in mock_account(contracts, account, block).transactions
     )
-    return next((found for found in listed if found.hash == tx_hash), None)
+    return next((transaction for transaction in listed if transaction.hash == tx_hash), None)
 
 
 class MockStateReads(ABC):
@@ -70,6 +72,6 @@ class MockStateReads(ABC):
 
     async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
         """Return a mock transaction once its block exists."""
-        found = find_mock_transaction(self.mock_contracts, tx_hash, (await self.head()).number)
-        header = None if found is None else await self.block(found.block)
-        return None if found is None or header is None else replace(found, block_hash=header.hash)
+        transaction = find_mock_transaction(self.mock_contracts, tx_hash, (await self.head()).number)
+        header = None if transaction is None else await self.block(transaction.block)
+        return None if transaction is None or header is None else replace(transaction, block_hash=header.hash)

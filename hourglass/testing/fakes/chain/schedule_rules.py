@@ -226,14 +226,14 @@ class ScheduleCall(DepositorCall[StoredSchedule]):
         assert isinstance(record.kind, TimedScheduleState)
         if record.is_paused:
             raise revert_error("Paused")
-        found = record.kind.due_occurrence(record.limits.runs, now)
-        if found.at is None:
-            raise revert_error("NotDue", found.later or 0)
+        occurrence = record.kind.due_occurrence(record.limits.runs, now)
+        if occurrence.at is None:
+            raise revert_error("NotDue", occurrence.later or 0)
         first = record.kind.next_at
         terms = record.kind.schedule
-        if first is not None and found.at > first:
-            self.progress.log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
-        self._update(kind=replace(record.kind, next_at=next_occurrence_after(terms, found.at)))
+        if first is not None and occurrence.at > first:
+            self.progress.log("TimedSchedule", self.address, "Missed", first=first, before=occurrence.at)
+        self._update(kind=replace(record.kind, next_at=next_occurrence_after(terms, occurrence.at)))
         before = record.last_execution
         if (
             terms.overlap is not Overlap.START
@@ -243,14 +243,14 @@ class ScheduleCall(DepositorCall[StoredSchedule]):
             if terms.overlap is Overlap.WAIT:
                 raise revert_error("StillRunning", before)
             self.progress.log(
-                "TimedSchedule", self.address, "Skipped", occurrence=found.at, executionId=before
+                "TimedSchedule", self.address, "Skipped", occurrence=occurrence.at, executionId=before
             )
             self._settle(0)
             return
         if record.limits.runs != UNLIMITED_RUNS:
             self._update(limits=replace(record.limits, runs=record.limits.runs - 1))
         execution_id, fee = self._start_execution(terms.payload)
-        self._log_started(found.at, execution_id, self._settle(fee))
+        self._log_started(occurrence.at, execution_id, self._settle(fee))
 
     def _renew(self, original: ExecutionId) -> None:
         """Cancel the latest execution while it is only watching, and start another under a newer table."""

@@ -217,7 +217,7 @@ class CallState:
         condition = decode(phase.trigger_condition, phase.dependencies)
         results = execution.results(phase.dependencies)
         # A missing delivery decides only a phase that may be skipped.
-        known = [each for each in results if each[1] is not None or phase.options.skip_if_unmet]
+        known = [result for result in results if result[1] is not None or phase.options.skip_if_unmet]
         return evaluate_from_results(condition, known)
 
     def start_or_resolve_phase(self, execution_id: ExecutionId, index: PhaseIndex) -> None:

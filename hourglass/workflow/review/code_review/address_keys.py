@@ -69,7 +69,7 @@ def addresses_in(value: object, depth: int = MAX_CONSTANT_DEPTH) -> Iterable[tup
         for item in value:
             yield from addresses_in(item, depth - 1)
     elif depth and is_dataclass(value) and not isinstance(value, type):
-        yield from addresses_in([getattr(value, each.name, None) for each in fields(value)], depth)
+        yield from addresses_in([getattr(value, field.name, None) for field in fields(value)], depth)
 
 
 class FormInference:

@@ -132,7 +132,11 @@ class CallSources:
             or (body := self.find_node(function)) is None
         ):
             return False
-        returns = (each.value for each in ast.walk(body) if isinstance(each, ast.Return) and each.value)
+        returns = (
+            statement.value
+            for statement in ast.walk(body)
+            if isinstance(statement, ast.Return) and statement.value
+        )
         return any(map(replace(self, names=NameResolver(function, body)).is_call, returns))
 
     def gives_no_scalar(self, node: ast.expr) -> bool:
@@ -148,8 +152,10 @@ class CallSources:
                 with suppress(ValueError):  # The signature is computed, or the rule `abi` reports it.
                     functions = [parse_function_signature(constant_of(signature, self.names)).declaration]
         return bool(functions) and all(
-            each.outputs is None or len(each.outputs) > 1 or any(part.components for part in each.outputs)
-            for each in functions
+            function.outputs is None
+            or len(function.outputs) > 1
+            or any(part.components for part in function.outputs)
+            for function in functions
         )
 
     def _called_name(self, node: ast.expr) -> str:
@@ -169,8 +175,11 @@ class CallSources:
     def _distinctive_names(self) -> set[str]:
         """The names of the ABIs' functions that neither a built-in type nor a class of the author has."""
         function = self.names.function
-        classes = (each for each in function.__globals__.values() if isinstance(each, type))
-        kinds = *COMMON_TYPES, *(each for each in classes if each.__module__ == function.__module__)
+        classes = (candidate for candidate in function.__globals__.values() if isinstance(candidate, type))
+        kinds = (
+            *COMMON_TYPES,
+            *(candidate for candidate in classes if candidate.__module__ == function.__module__),
+        )
         return set(self.known).difference(*map(dir, kinds))
 
     def _type_of(self, owner: ast.expr) -> object:
@@ -269,7 +278,7 @@ class _Uses:
         """Return True where a result is a truth value, or is compared with a number or a bool."""
         if isinstance(parent := self.parents[node], ast.Compare):
             operands = parent.left, *parent.comparators
-            return any(isinstance(self.names.resolve_constant(each), int) for each in operands)
+            return any(isinstance(self.names.resolve_constant(operand), int) for operand in operands)
         return self._is_tested(node)
 
     def _is_tested(self, node: ast.expr) -> bool:

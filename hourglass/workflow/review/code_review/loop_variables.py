@@ -66,7 +66,11 @@ def _find_loop_reads(starts: list[object], sources: SourceCache) -> Iterator[_Sh
 
 
 def _read_globals(code: CodeType) -> Iterator[str]:
-    yield from (each.argval for each in dis.get_instructions(code) if each.opname == "LOAD_GLOBAL")
+    yield from (
+        instruction.argval
+        for instruction in dis.get_instructions(code)
+        if instruction.opname == "LOAD_GLOBAL"
+    )
     for nested in code.co_consts:
         if isinstance(nested, CodeType):
             yield from _read_globals(nested)
@@ -100,6 +104,6 @@ def _is_constant(target: ast.Name, loop: ast.AST) -> bool:
     return any(
         isinstance(statement, ast.Assign)
         and target in statement.targets
-        and not any(isinstance(each, ast.Name) for each in ast.walk(statement.value))
+        and not any(isinstance(node, ast.Name) for node in ast.walk(statement.value))
         for statement in ast.iter_child_nodes(loop)
     )

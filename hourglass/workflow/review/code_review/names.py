@@ -243,7 +243,7 @@ def _iter_assignments(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
 def _without_cycles(assignments: dict[str, ast.expr]) -> dict[str, ast.expr]:
     """Drop the variables that depend on themselves, as in `x = bytes(x)`. Following one would never end."""
     used = {
-        name: {each.id for each in ast.walk(value) if isinstance(each, ast.Name)} & assignments.keys()
+        name: {node.id for node in ast.walk(value) if isinstance(node, ast.Name)} & assignments.keys()
         for name, value in assignments.items()
     }
     kept: dict[str, ast.expr] = {}

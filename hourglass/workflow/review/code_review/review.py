@@ -117,9 +117,9 @@ def review_code(
     If `hosts` is given, a request to any other host is a finding. `declarations` are those of the workflow's ABIs.
     """
     known: dict[str, list[Declaration]] = {}
-    for each in declarations:
-        if each.kind in ("function", None):
-            known.setdefault(each.name, []).append(each)
+    for declaration in declarations:
+        if declaration.kind in ("function", None):
+            known.setdefault(declaration.name, []).append(declaration)
     sources = SourceCache(read)
     findings = list[CodeFinding]()
     in_decorator = list[CodeFinding]()
@@ -225,8 +225,8 @@ class SourceCache:
             try:
                 tree = self.trees[code.co_filename] = ast.parse(text)
                 # If functions on one line share a key, keep the outer function, which contains the inner one.
-                found = reversed(list(_iter_function_nodes(tree)))
-                self._functions[code.co_filename] = dict(found)
+                nodes = reversed(list(_iter_function_nodes(tree)))
+                self._functions[code.co_filename] = dict(nodes)
             except (SyntaxError, ValueError):
                 self._functions[code.co_filename] = {}
         return self._functions[code.co_filename].get((code.co_firstlineno, code.co_name))
@@ -263,7 +263,7 @@ def body_of(function: Any) -> list[ast.AST]:
 def _iter_function_nodes(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
     for node in ast.walk(tree):
         if isinstance(node, FUNCTIONS):
-            first_line = min(each.lineno for each in (node, *getattr(node, "decorator_list", ())))
+            first_line = min(part.lineno for part in (node, *getattr(node, "decorator_list", ())))
             yield (first_line, getattr(node, "name", "<lambda>")), node
 
 
@@ -438,7 +438,7 @@ def _guarded_parts(names: NameResolver) -> Iterator[ast.AST]:
             case ast.With(items=items) if any("suppress" in ast.unparse(item) for item in items):
                 yield node
             case ast.If(test=test) | ast.IfExp(test=test):
-                if not any(isinstance(each, ast.Name) and names.is_local(each.id) for each in ast.walk(test)):
+                if not any(isinstance(part, ast.Name) and names.is_local(part.id) for part in ast.walk(test)):
                     yield from (child for child in ast.iter_child_nodes(node) if child is not test)
             case ast.keyword(arg=name) | ast.Attribute(attr=name) if name in COLLECTS_ERRORS:
                 yield names.node
@@ -450,9 +450,11 @@ def _find_undeclared_hosts(names: NameResolver, hosts: Sequence[str]) -> Iterato
         if not isinstance(node, ast.Call) or not _is_request(node.func, names):
             continue
         for url in (*node.args, *(keyword.value for keyword in node.keywords if keyword.arg == "url")):
-            found = URL_START.match(_known_text(url, names).lower())
-            if found and not covers(hosts, found["host"], found["port"] or DEFAULT_PORTS[found["scheme"]]):
-                yield node, replace(UNDECLARED_HOST, remedy=UNDECLARED_HOST.remedy.format(found["host"]))
+            url_start = URL_START.match(_known_text(url, names).lower())
+            if url_start and not covers(
+                hosts, url_start["host"], url_start["port"] or DEFAULT_PORTS[url_start["scheme"]]
+            ):
+                yield node, replace(UNDECLARED_HOST, remedy=UNDECLARED_HOST.remedy.format(url_start["host"]))
 
 
 def _is_request(method: ast.expr, names: NameResolver) -> bool:

@@ -171,7 +171,7 @@ class Payouts(Balances):
         self._pay_share(table.key, vault.terms[-1].protocol_recipient, rest.protocol)
         self.release_rebate_if_replaced()
         active = [
-            each for each in listed if vault.active_on.get(each, 0) + ACTIVE_DAYS >= self.today
+            operator for operator in listed if vault.active_on.get(operator, 0) + ACTIVE_DAYS >= self.today
         ] or listed
         cost = min(cost, amount)
         share = (amount - cost) // len(active) if active else 0
