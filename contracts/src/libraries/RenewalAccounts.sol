@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title The view of a RenewalAccount that names its owner
 interface IRenewalOwner {
