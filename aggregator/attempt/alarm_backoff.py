@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice, pairwise
 
+from hourglass.common.backoff import Backoff
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.history import History
 from hourglass.workflow.execution.state import ExecutionState
@@ -73,7 +74,8 @@ def find_alarm_backoff(
 
 def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
     """Double the wait for each alarm that came back as soon as it could, and caused the same work."""
-    wait_s = first_s = min(FIRST_BACKOFF_S, plan.max_backoff_s)
+    backoff = Backoff(FIRST_BACKOFF_S, plan.max_backoff_s)
+    wait_s = backoff.next_delay_s()
     actions = 1
     for earlier, later in pairwise(alarms):
         late_s = later.time - earlier.time - wait_s
@@ -84,8 +86,10 @@ def _wait_after(alarms: list[_PastAlarm], plan: ContinuousPlan) -> int:
         is_repeated = later.work == earlier.work and late_s >= 0 and is_prompt
         actions = actions + 1 if is_repeated else 1
         may_be_backlog = not _subject(later.value) and actions < fast_actions(plan.depth)
-        wait_s = min(2 * wait_s, plan.max_backoff_s) if is_repeated and not may_be_backlog else first_s
-    return wait_s
+        if not is_repeated or may_be_backlog:
+            backoff.reset()
+        wait_s = backoff.next_delay_s()
+    return int(wait_s)
 
 
 def _recent_alarms(history: History, current: ExecutionState, index: PhaseIndex) -> Iterator[_PastAlarm]:
