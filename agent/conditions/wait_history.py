@@ -12,7 +12,7 @@ from agent.conditions.event_search import FoundEvents
 from agent.reading.read_point import ReadBlock
 from hourglass.workflow.conditions.forms import NEVER
 from hourglass.workflow.conditions.lapsing import Results
-from hourglass.workflow.conditions.leaf_kinds import LeafInput, input_of, is_logged
+from hourglass.workflow.conditions.leaf_kinds import LeafInput, Threshold, input_of, is_logged, is_threshold
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
@@ -87,15 +87,19 @@ class WaitHistory:
 
         return evaluate_from_results(map_leaves(self.condition, settle), self.results)
 
-    def _has_come(
-        self, leaf: TimeThreshold | BlockThreshold | ChainEvent | ResultDelivered, moment: ReadBlock
-    ) -> bool | None:
-        if isinstance(leaf, TimeThreshold):
-            return leaf.timestamp <= moment.time
-        number = find_block_of(leaf, self.logs)
-        if number is None or number <= moment.block:
-            return number is not None
-        return False if isinstance(leaf, BlockThreshold) or number > self.opened_in else None
+    def _has_come(self, leaf: Threshold | ChainEvent | ResultDelivered, moment: ReadBlock) -> bool | None:
+        match leaf:
+            case TimeThreshold(timestamp):
+                return timestamp <= moment.time
+            case BlockThreshold(awaited):
+                return awaited <= moment.block
+            case ChainEvent() | ResultDelivered():
+                number = find_block_of(leaf, self.logs)
+                if number is None or number <= moment.block:
+                    return number is not None
+                return False if number > self.opened_in else None
+            case _:
+                assert_never(leaf)
 
     def _is_delivered_elsewhere(self, leaf: ResultDelivered, moment: ReadBlock) -> bool | None:
         """No block dates such a delivery, but one that is still missing was always missing."""
@@ -108,13 +112,15 @@ class WaitHistory:
     @property
     def changing_blocks(self) -> set[int]:
         """The blocks in which a dated part other than a time changes."""
-        awaited = {leaf.number for leaf in leaves_of(self.condition) if isinstance(leaf, BlockThreshold)}
+        blocks = (find_block_of(leaf, self.logs) for leaf in leaves_of(self.condition) if is_threshold(leaf))
+        awaited = {number for number in blocks if number is not None}
         return awaited | {log.block for log in self.logs.values()}
 
     @property
     def changing_times(self) -> set[int]:
         """The times for which the condition waits."""
-        return {leaf.timestamp for leaf in leaves_of(self.condition) if isinstance(leaf, TimeThreshold)}
+        times = (_find_time_of(leaf) for leaf in leaves_of(self.condition) if is_threshold(leaf))
+        return {time for time in times if time is not None}
 
     def find_awaited_logs(self, held: ReadBlock | None) -> FoundEvents:
         """Return the logs of the events that can have made the condition true at this moment, if that is known.
@@ -139,6 +145,17 @@ class WaitHistory:
 
     def _decide(self, part: Condition) -> bool | None:
         return evaluate_from_results(part, self.results)
+
+
+def _find_time_of(threshold: Threshold) -> int | None:
+    """Return an awaited time, or None for a threshold that `find_block_of` dates."""
+    match threshold:
+        case TimeThreshold(timestamp):
+            return timestamp
+        case BlockThreshold():
+            return None
+        case _:
+            assert_never(threshold)
 
 
 def find_block_of(leaf: Leaf, logs: FoundEvents) -> int | None:

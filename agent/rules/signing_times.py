@@ -11,6 +11,7 @@ from typing import assert_never
 from agent.rules.checks import ChainSnapshot, Rejection, reject_unless
 from hourglass.certificate.slots import Slot
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.leaf_kinds import Threshold, is_threshold
 from hourglass.workflow.conditions.stored_waits import (
     WaitForm,
     decode_whole_condition,
@@ -50,7 +51,7 @@ from hourglass.workflow.streams.alarms import Found, decode_found, encode_found
 from hourglass.workflow.streams.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import PhaseRequest
 
-DatedPart = TimeThreshold | BlockThreshold | ResultDelivered
+DatedPart = Threshold | ResultDelivered
 """A part of a condition that proves a time before which the condition was false."""
 
 
@@ -167,7 +168,9 @@ def dated_parts(phase: PhaseDefinition) -> list[DatedPart]:
         match part := required.pop():
             case AllOf(parts):
                 required.extend(parts)
-            case TimeThreshold() | BlockThreshold() | ResultDelivered(chain_id=None):
+            case ResultDelivered(chain_id=None):
+                dated.append(part)
+            case _ if is_threshold(part):
                 dated.append(part)
             case _ if not all(map(_counts_from_start, leaves_of(part))):
                 return []
