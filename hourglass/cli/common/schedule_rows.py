@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, assert_never
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.screen import print_note
@@ -18,7 +18,7 @@ from hourglass.extensions.schedules.contracts.status import (
 from hourglass.extensions.schedules.contracts.status_reader import ScheduleReport
 from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.reasons import Reason
-from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, ScheduleKind
 
 DATE_LENGTH = len("2026-12-31")
 
@@ -83,18 +83,27 @@ def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dic
             "runs left": "" if runs == UNLIMITED_RUNS else runs,
             "coming": ", ".join(map(_format_time, timed.upcoming)),
         }
-    latest = "; ".join(_format_run(run, overview.is_for_events) for run in inquiry.runs)
+    latest = "; ".join(_format_run(run, overview.kind) for run in inquiry.runs)
     return fields | {"latest": latest, "why": inquiry.standing.sentence, "to do": inquiry.standing.advice}
 
 
-def _format_run(run: OccurrenceOutcome, is_event: bool) -> str:
+def _format_cause(run: OccurrenceOutcome, kind: ScheduleKind) -> str:
+    match kind:
+        case ScheduleKind.TIMED:
+            return _format_time(run.at)
+        case ScheduleKind.EVENT:
+            return f"{'retry of' if run.is_retry else 'event in'} 0x{run.at:064x}:"
+        case _:
+            assert_never(kind)
+
+
+def _format_run(run: OccurrenceOutcome, kind: ScheduleKind) -> str:
     if run.outcome == "missed":
         span = f"{_format_time(run.at)} to {_format_time(run.until or 0)}"
         if run.execution_id is not None:
             return f"{span} skipped: 0x{run.execution_id.hex()} still ran"
         return f"{span} missed: nobody started it in time"
-    cause = f"{'retry of' if run.is_retry else 'event in'} 0x{run.at:064x}:"
-    when = "by hand" if run.at == 0 else cause if is_event else _format_time(run.at)
+    when = "by hand" if run.at == 0 else _format_cause(run, kind)
     execution = "" if run.execution_id is None else f" 0x{run.execution_id.hex()}"
     return f"{when} skipped:{execution} still ran" if run.outcome == "skipped" else f"{when}{execution}"
 

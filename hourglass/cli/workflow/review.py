@@ -195,9 +195,10 @@ async def _review_stakes(
 
 def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tariff: Tariff) -> WorkflowReview:
     assert review.definition is not None
-    month = estimate_month(review.definition, workflow.schedules, tariff)
+    service = Service.of(workflow, review.definition)
+    month = estimate_month(review.definition, service.schedules, tariff)
     funding = None
-    services = [Service.of(workflow, review.definition)]
+    services = [service]
     online = review.network_review
     if online is None:
         funding = review_funding(spec, forecast(services, tariff, ASSUMED_BASE_FEE_WEI), 0, None)

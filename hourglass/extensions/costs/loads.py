@@ -6,7 +6,7 @@ The rules for a start follow `VaultStarts._check`.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, assert_never
 
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, MAX_BUDGETS_PER_DAY
 from hourglass.chain.transactions.pricing import HIGHEST_REFUNDED_TIP_WEI, LOWEST_REFUNDED_TIP_WEI
@@ -18,10 +18,10 @@ from hourglass.extensions.costs.executions import (
     estimate_month,
     idle_duration_s,
 )
-from hourglass.workflow.authoring.start_rules import StartRule, list_timings, list_untimed_rules
+from hourglass.workflow.authoring.start_rules import StartRule, list_timings, schedule_kind_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.runway import SPARE_ACTIONS
-from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, ScheduleKind, occurrences_per_day
 from hourglass.workflow.streams.series import alarm_plan_of, interval_of
 
 if TYPE_CHECKING:
@@ -53,7 +53,16 @@ class Service:
     @classmethod
     def started_by(cls, definition: WorkflowDefinition, rules: Sequence[StartRule]) -> "Service":
         """Return the service of a definition with these start rules."""
-        return cls(definition, list_timings(rules), len(list_untimed_rules(rules)))
+        event_schedules = 0
+        for rule in rules:
+            match kind := schedule_kind_of(rule):
+                case ScheduleKind.TIMED:
+                    pass  # A timer's load follows from its terms.
+                case ScheduleKind.EVENT:
+                    event_schedules += 1
+                case _:
+                    assert_never(kind)
+        return cls(definition, list_timings(rules), event_schedules)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import assert_never
 
 from hourglass.extensions.schedules.contracts.overviews import apply_funding, share_balances
 from hourglass.extensions.schedules.contracts.port import (
@@ -19,6 +20,7 @@ from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 MAX_SCHEDULES = 16
 """The most schedules of a service that are read, and of the others that share its balance. Active ones come first."""
@@ -104,18 +106,21 @@ async def read_trigger(
         latest.workflow_id, schedule.schedule
     )
     trigger = Trigger(schedule, is_trusted)
-    if schedule.is_for_events:
-        if waiting is None:
-            return trigger
-        occurrence = Occurrence(
-            waiting.schedule.address, waiting.log.block, await read_event(window, waiting)
-        )
-        due = PossibleStart(await window.time_of(occurrence.at), occurrence.at)
-    elif (at := schedule.due_at or schedule.next_at) is not None and at <= now:
-        occurrence = Occurrence(schedule.schedule, at)
-        due = PossibleStart(at)
-    else:
-        return trigger
+    match schedule.kind:
+        case ScheduleKind.TIMED:
+            at = schedule.due_at or schedule.next_at
+            if at is None or at > now:
+                return trigger
+            occurrence = Occurrence(schedule.schedule, at)
+            due = PossibleStart(at)
+        case ScheduleKind.EVENT:
+            if waiting is None:
+                return trigger
+            event = await read_event(window, waiting)
+            occurrence = Occurrence(waiting.schedule.address, waiting.log.block, event)
+            due = PossibleStart(await window.time_of(occurrence.at), occurrence.at)
+        case _:
+            assert_never(schedule.kind)
     # An endpoint rejects a simulation from an account without ether.
     sender = next(iter(await sources.chain.aggregators()), schedule.owner)
     ready = await schedules.prepare_start(occurrence, sender, sources.initiators)

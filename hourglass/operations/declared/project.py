@@ -54,6 +54,7 @@ from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, ex
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.authoring.start_rules import collect_fixed_payloads
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.release import release_of
@@ -422,7 +423,7 @@ class Declarations:
             plan.warn("`funding.schedules` is not applied, because no workflow declares a schedule.")
         for starts, version in zip(rules, versions, strict=True):
             name = version.definition.name
-            payloads = {timing.payload for timing in starts.timings}
+            payloads = collect_fixed_payloads(starts.rules)
             plan.notes += [
                 WarningLine(
                     f"No schedule of {name} has the payload {feed.config.payload!r}, which is the only one that "

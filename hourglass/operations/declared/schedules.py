@@ -26,10 +26,10 @@ from hourglass.operations.schedules.creating import (
 from hourglass.operations.schedules.funding import find_fee_token
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
-from hourglass.workflow.authoring.start_rules import StartRule, timing_of
+from hourglass.workflow.authoring.start_rules import StartRule, schedule_kind_of, timing_of
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import Schedule
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind
 
 
 def _initial_limits(payer: Payer, budget: Budget, per_day_wei: int) -> SpendingLimits:
@@ -195,7 +195,7 @@ class SchedulePlanner:
             )
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei, estimate=estimate))
             funds.add_new(f"the new schedule of {name}", lambda: address)
-            if timing_of(rule) is None:
+            if schedule_kind_of(rule) is ScheduleKind.EVENT:
                 plan.event_limits.append(creation.limits.per_day_wei)
         elif await self._review(existing, keeps_limit) and creation.unfinished is None:
             text = f"Trust the schedule {address} to start {name}."

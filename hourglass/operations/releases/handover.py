@@ -173,7 +173,7 @@ class StreamMover:
             return "creator"
         schedules = await open_schedules(chain, config)
         if schedules is not None and await schedules.owner_of(initiator) == creator:
-            return "other" if (await schedules.get_overview(initiator)).is_for_events else "timed schedule"
+            return "timed schedule" if (await schedules.get_overview(initiator)).is_timed else "other"
         deliveries = await open_deliveries(chain, config)
         is_trusted = deliveries is not None and await deliveries.is_sponsored_starter(creator, initiator)
         if not is_trusted:

@@ -3,8 +3,10 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
+from typing import assert_never
 
 from hourglass.extensions.schedules.contracts.client import ScheduleView
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.declared.plan import Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.handover import StreamMover
@@ -14,7 +16,7 @@ from hourglass.operations.schedules.reusable import can_start, list_own_schedule
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.occurrences import next_occurrence_after
-from hourglass.workflow.schedules.terms import Overlap, Schedule
+from hourglass.workflow.schedules.terms import Overlap, Schedule, ScheduleKind
 
 CHECKED_OCCURRENCES = 32
 """The number of upcoming occurrences that are checked, because a cron schedule's waits differ in length."""
@@ -58,9 +60,20 @@ async def check_schedules(
         views = [
             await account.schedules.view(overview.schedule, CHECKED_OCCURRENCES)
             for overview in active
-            if not overview.is_for_events
+            if _has_occurrences(overview)
         ]
     await _check_streams(payer, definition, views, plan, force)
+
+
+def _has_occurrences(overview: ScheduleOverview) -> bool:
+    """Return True if the times of the schedule's next starts are known, so that they can be checked."""
+    match overview.kind:
+        case ScheduleKind.TIMED:
+            return True
+        case ScheduleKind.EVENT:
+            return False
+        case _:
+            assert_never(overview.kind)
 
 
 async def _has_closed_schedule(account: ScheduleAccount, name: str) -> bool:

@@ -6,7 +6,7 @@ successor, marks a restart that was interrupted.
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import Literal, assert_never
 
 from hourglass.chain.port import ExecutionView
 from hourglass.extensions.schedules.contracts.client import ScheduleView, open_schedules
@@ -21,6 +21,7 @@ from hourglass.workflow.execution.events import LoggedEvent, WorkflowCancelled, 
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.execution.watching import is_watcher, starts_by_watching
 from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import decode_event_payload, upstream_trust_of
 
 MAX_SHOWN = 10
@@ -200,9 +201,13 @@ async def _plan(
         schedules = await open_schedules(payer.chain, payer.network.chain)
         if schedules is None or await schedules.owner_of(initiator) != payer.address:
             return keep(f"{initiator} started it and paid for it")
-        if (await schedules.get_overview(initiator)).is_for_events:
-            return keep("an event started it, and operators may reject a second start for that event")
-        schedule = await schedules.view(initiator)
+        match kind := (await schedules.get_overview(initiator)).kind:
+            case ScheduleKind.TIMED:
+                schedule = await schedules.view(initiator)
+            case ScheduleKind.EVENT:
+                return keep("an event started it, and operators may reject a second start for that event")
+            case _:
+                assert_never(kind)
     if (event := decode_event_payload(execution.payload)) and upstream_trust_of(event.topics):
         return keep("a guarded result started it, and operators reject a late start for that result")
     if not starts_by_watching(version.definition):

@@ -34,6 +34,7 @@ from hourglass.operations.project.shared_forwarders import suits_phases
 from hourglass.operations.review.call_results import RESULT_RULE
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.start_rules import collect_fixed_payloads
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.encoding.token_calls import TOKEN_CALLS
@@ -188,7 +189,7 @@ class _Review:
             yield f"accepts only operator set {OperatorSetId(avs, number)}, not set {phase.operator_set_id}"
         if (threshold := await self._view(kind, "threshold")) > phase.consensus_threshold:
             yield f"needs {threshold / 100:g}% of the stake, but the phase has {phase.consensus_threshold / 100:g}%"
-        payloads = {keccak(schedule.payload) for schedule in self.workflow.schedules}
+        payloads = {keccak(payload) for payload in collect_fixed_payloads(self.workflow._start_rules)}
         if payloads and await self._view(kind, "payloadHash") not in payloads:
             yield "accepts only another payload than the schedule has"
 

@@ -62,7 +62,7 @@ from hourglass.workflow.authoring.start_rules import (
     MinimumAmountEvent,
     StartRule,
     list_timings,
-    list_untimed_rules,
+    schedule_kind_of,
     timing_of,
 )
 from hourglass.workflow.authoring.workflow import Workflow
@@ -70,7 +70,7 @@ from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.topics import EXACTLY_ZERO, from_stored_filter
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
-from hourglass.workflow.schedules.terms import Schedule
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind
 from hourglass.workflow.starting_event import (
     AwaitedResult,
     ResultEvent,
@@ -302,9 +302,18 @@ class ScheduleCreator:
         self, workflow: RegisteredWorkflow, starts: WorkflowStartRules, existing: Sequence[ScheduleOverview]
     ) -> list[_PlannedSchedule]:
         """Plan each timer with limits that fit its interval, and then all other rules with shared limits."""
-        groups: list[Sequence[StartRule]] = [(timing,) for timing in starts.timings]
-        if untimed := list_untimed_rules(starts.rules):
-            groups.append(untimed)
+        groups: list[Sequence[StartRule]] = []
+        event_rules: list[StartRule] = []
+        for rule in starts.rules:
+            match kind := schedule_kind_of(rule):
+                case ScheduleKind.TIMED:
+                    groups.append((rule,))
+                case ScheduleKind.EVENT:
+                    event_rules.append(rule)
+                case _:
+                    assert_never(kind)
+        if event_rules:
+            groups.append(event_rules)
         planned = []
         for group in groups:
             limits = await self.fit_limits(workflow, timing_of(group[0]))

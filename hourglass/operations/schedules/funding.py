@@ -113,7 +113,7 @@ async def find_token_shortfall(account: ScheduleAccount, overview: ScheduleOverv
         return ""
     if (workflow := await chain.latest_workflow(overview.creator, overview.workflow)) is None:
         return ""
-    payload = b"" if overview.is_for_events else (await account.schedules.view(address)).schedule.payload
+    payload = (await account.schedules.view(address)).schedule.payload if overview.is_timed else b""
     try:
         fee = await vault.quote(workflow.workflow_id, address, payload, len(workflow.definition.phases))
     except RevertedError:
@@ -136,7 +136,7 @@ async def warn_about_new_limits(
                 "that, run `hourglass fees deposit 0 --per-day ETHER`."
             )
     elif workflow is not None and limits.runs:
-        terms = None if overview.is_for_events else (await account.schedules.view(schedule_address)).schedule
+        terms = (await account.schedules.view(schedule_address)).schedule if overview.is_timed else None
         warnings = await find_funding_warnings(
             account.chain, workflow, schedule_address, terms, limits, overview.balance_wei
         )

@@ -20,7 +20,7 @@ from hourglass.workflow.handler.context import PhaseReference
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_address
 from hourglass.workflow.rules import Rules
-from hourglass.workflow.schedules.terms import Schedule, build_schedule
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind, build_schedule
 from hourglass.workflow.starting_event import AwaitedResult
 
 if TYPE_CHECKING:
@@ -52,8 +52,19 @@ End every `match` over this type with `assert_never`, so that mypy names the cod
 """
 
 
+def schedule_kind_of(rule: StartRule) -> ScheduleKind:
+    """Return the kind of schedule that the rule is deployed as."""
+    match rule:
+        case Schedule():
+            return ScheduleKind.TIMED
+        case ChainEvent() | AwaitedResult():
+            return ScheduleKind.EVENT
+        case _:
+            assert_never(rule)
+
+
 def timing_of(rule: StartRule) -> Schedule | None:
-    """Return the terms of a timer, or None for a rule whose executions receive a log as their payload."""
+    """Return the terms of a timer, or None for any other rule. To recognize an event, use `schedule_kind_of`."""
     match rule:
         case Schedule():
             return rule
@@ -63,14 +74,25 @@ def timing_of(rule: StartRule) -> Schedule | None:
             assert_never(rule)
 
 
+def fixed_payload_of(rule: StartRule) -> bytes | None:
+    """Return the payload of all executions that the rule starts, or None if each has its own."""
+    match rule:
+        case Schedule():
+            return rule.payload
+        case ChainEvent() | AwaitedResult():
+            return None
+        case _:
+            assert_never(rule)
+
+
+def collect_fixed_payloads(rules: Iterable[StartRule]) -> frozenset[bytes]:
+    """Return the payloads of the rules that have a fixed payload."""
+    return frozenset(payload for payload in map(fixed_payload_of, rules) if payload is not None)
+
+
 def list_timings(rules: Iterable[StartRule]) -> tuple[Schedule, ...]:
     """Return the terms of the timers among these rules."""
     return tuple(timing for timing in map(timing_of, rules) if timing is not None)
-
-
-def list_untimed_rules(rules: Iterable[StartRule]) -> tuple[StartRule, ...]:
-    """Return the rules that are deployed as event schedules."""
-    return tuple(rule for rule in rules if timing_of(rule) is None)
 
 
 class UpstreamWorkflow(Protocol):

@@ -16,7 +16,7 @@ from hourglass.workflow.authoring.compiling import compile_workflow
 from hourglass.workflow.authoring.continuous import ContinuousPhases
 from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, PhaseKeywords, ResultDecorator
 from hourglass.workflow.authoring.phase_graph import check_reducer
-from hourglass.workflow.authoring.start_rules import list_timings, list_untimed_rules
+from hourglass.workflow.authoring.start_rules import collect_fixed_payloads, fixed_payload_of
 from hourglass.workflow.authoring.tolerance_option import ToleranceOption, compile_tolerance
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding import abi
@@ -420,9 +420,9 @@ class Workflow(ContinuousPhases, BranchPhases):
     @property
     def _payloads(self) -> frozenset[bytes] | None:
         """The payloads of the timers, or None if an event or another workflow's result is the payload."""
-        if list_untimed_rules(self._start_rules):
+        if any(fixed_payload_of(rule) is None for rule in self._start_rules):
             return None
-        return frozenset(timing.payload for timing in list_timings(self._start_rules))
+        return collect_fixed_payloads(self._start_rules)
 
     @property
     def _watches_for_alarms(self) -> bool:

@@ -1,7 +1,7 @@
 """Warns where a workflow loads, but may not do what its author expects from the phases before it."""
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, assert_never
 
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.default_attempts import gains_from_attempts, has_owed_calls
@@ -11,12 +11,14 @@ from hourglass.workflow.authoring.gates import follows_guarded_phase
 from hourglass.workflow.authoring.phase_lists import resolve_phases, stored_condition
 from hourglass.workflow.authoring.reachable_code import Reach
 from hourglass.workflow.authoring.requirements import Requirements
+from hourglass.workflow.authoring.start_rules import StartRule, schedule_kind_of
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import EARLIER_EVENTS_MARKER, TriggerMode
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.rules import LATEST_RULES, Rules
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 ADOPTION = f"Write `rules: {LATEST_RULES:d}` in hourglass.yaml"
 STATE_READS = ("read", "call", "balance", "nonce", "code", "storage", "simulate", "omit_failing")
@@ -133,11 +135,22 @@ def _warn_of_single_attempt(phase: Phase[Any], workflow: Workflow) -> Iterator[s
         return
     if on_failure != "fail":
         outcome = "lets the execution go on without it" if on_failure == "continue" else "starts its fallback"
-    elif workflow.schedules:
+    elif not all(map(_can_resume_executions, workflow._start_rules)):
         outcome = "ends the execution, and nothing resumes one that a timer has started"
     else:
         return
     yield f"It has one attempt, so an outage or a reboot of the operators {outcome}. Remove `attempts=1`."
+
+
+def _can_resume_executions(rule: StartRule) -> bool:
+    """Return True if aggregators can resume a failed execution that this rule has started."""
+    match kind := schedule_kind_of(rule):
+        case ScheduleKind.TIMED:
+            return False
+        case ScheduleKind.EVENT:
+            return True
+        case _:
+            assert_never(kind)
 
 
 def _warn_of_early_event(phase: Phase[Any], workflow: Workflow) -> Iterator[str]:

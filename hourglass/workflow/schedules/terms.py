@@ -7,7 +7,7 @@ timestamps in UTC, without daylight saving time.
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 from itertools import product
 from math import ceil
 
@@ -24,6 +24,18 @@ LAST_DAY = 1
 """The day-of-month mask that means "the last day of the month"."""
 UNLIMITED_RUNS = 2**32 - 1
 """The value of `runs` that the contract treats as unlimited."""
+
+
+class ScheduleKind(Enum):
+    """The contract that implements a schedule.
+
+    End every `match` over this type with `assert_never`, so that mypy names the code that a new contract must change.
+    """
+
+    TIMED = auto()
+    """A `TimedSchedule`, which starts executions at set times, with a fixed payload."""
+    EVENT = auto()
+    """An `EventSchedule`, which starts an execution for each matching log, with that log as the payload."""
 
 
 class Overlap(IntEnum):

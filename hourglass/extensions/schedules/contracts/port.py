@@ -11,7 +11,7 @@ from hourglass.chain.port import ChainLog
 from hourglass.extensions.schedules.contracts.budget import Demand, Funding, Usage
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Schedule
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Schedule, ScheduleKind
 from hourglass.workflow.starting_event import MAX_DATA_BYTES, StartingEvent
 
 CATCH_UP_S = 24_000
@@ -173,9 +173,19 @@ class ScheduleOverview:
         return has_runs and not self.is_paused and (self.is_for_events or self.next_at is not None)
 
     @property
+    def kind(self) -> ScheduleKind:
+        """The contract that implements the schedule."""
+        return ScheduleKind.TIMED if self.awaits is None else ScheduleKind.EVENT
+
+    @property
+    def is_timed(self) -> bool:
+        """True for a time-based schedule."""
+        return self.kind is ScheduleKind.TIMED
+
+    @property
     def is_for_events(self) -> bool:
-        """True for an event schedule, False for a time-based schedule."""
-        return self.awaits is not None
+        """True for an event schedule."""
+        return self.kind is ScheduleKind.EVENT
 
 
 @dataclass(frozen=True, slots=True)

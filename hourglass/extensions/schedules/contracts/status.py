@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import assert_never
 
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.amounts import format_gwei
@@ -14,6 +15,7 @@ from hourglass.extensions.schedules.payers.base import format_ether as format_et
 from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.reasons import Reason
 from hourglass.workflow.schedules.runway import is_running_out
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 UNSERVED_GRACE_S = 120
 """Seconds for which an occurrence may be due before the status reports that no aggregator has started it."""
@@ -192,9 +194,14 @@ def _describe_missed_occurrence(
 
 
 def _describe_next_trigger(schedule: ScheduleOverview) -> str:
-    if schedule.is_for_events:
-        return f"the next {schedule.starts}"
-    return "its next occurrence" + (f", at {format_time(schedule.next_at)}" if schedule.next_at else "")
+    match schedule.kind:
+        case ScheduleKind.TIMED:
+            at = f", at {format_time(schedule.next_at)}" if schedule.next_at else ""
+            return f"its next occurrence{at}"
+        case ScheduleKind.EVENT:
+            return f"the next {schedule.starts}"
+        case _:
+            assert_never(schedule.kind)
 
 
 def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> ScheduleStatus:

@@ -197,7 +197,7 @@ class Examiner:
             return None
         if confirmations and block > await last_final_block(self.window.chain, confirmations, head.number):
             return None
-        # Aggregators give up a result that is not owed after about a day.
+        # Aggregators eventually give up a result that is not owed.
         command = f"hourglass workflow deliver {delivery.execution.label} {quote(delivery.name)}"
         command += "" if delivery.is_on_source else f" --chain {delivery.chain_id}"
         detail = f"It has been due since {format_time(completed_at)}. Anyone can send it with `{command}`."
