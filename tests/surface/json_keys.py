@@ -57,6 +57,10 @@ def _inside(key: str, keys: Keys) -> Keys:
     return frozenset(path.removeprefix(f"{key}.") for path in keys if path.startswith(f"{key}."))
 
 
+def _pair_up(targets: list[ast.expr], values: list[ast.expr]) -> bool:
+    return len(targets) == len(values) and not any(isinstance(node, ast.Starred) for node in targets + values)
+
+
 def _union(sets: Iterable[Keys]) -> Keys:
     return NO_KEYS.union(*sets)
 
@@ -158,6 +162,12 @@ class _Flow:
 
     def _statement(self, node: ast.AST) -> Keys:
         match node:
+            case ast.Assign(targets=[ast.Tuple(elts=targets)], value=ast.Tuple(elts=values)) if _pair_up(
+                targets, values
+            ):
+                # Each target gets only the keys of its own value.
+                for target, keys in zip(targets, list(map(self.keys, values)), strict=True):
+                    self._assign(target, keys)
             case ast.Assign(targets=[target]) | ast.AnnAssign(target=target) | ast.AugAssign(target=target):
                 self._assign(target, self.keys(node.value))
                 if isinstance(target, ast.Name) and node.value is not None:

@@ -33,7 +33,8 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[AvsPlan, d
     """Check, plan and simulate. Return the plan and its JSON fields. Raises ConfigError or ChainError."""
     await check_applicable(deployment)
     plan = await make_plan(deployment)
-    chains, notes = [], note_fields(plan)
+    chains = []
+    notes = note_fields(plan)
     notes["notes"] += [
         {"chain": deployment.source.chain_id, "detail": text} for text in describe_misread_numbers(file)
     ]

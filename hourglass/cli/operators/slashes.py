@@ -98,7 +98,8 @@ async def _read_listing(slashed: SlashedSet) -> _Listing:
     rows = [slash_fields(slash, now) for slash in proposed]
     payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
     record = await slashed.record()
-    executed, changes = list(map(_executed_fields, record.slashes)), await _change_rows(slashed, record)
+    executed = list(map(_executed_fields, record.slashes))
+    changes = await _change_rows(slashed, record)
     if not (executed or changes or payouts or slashed.unreadable):
         slashed.require_terms()
     return _Listing(fields, rows, payouts, executed, changes, record.first_block)

@@ -141,7 +141,8 @@ async def measure(hours: int) -> list[dict[str, Any]]:
             ("aggregator", UNEVEN, plain),
             ("aggregator", FAST, plain),
         )
-        head, rows = await payer.chain.head(), []
+        head = await payer.chain.head()
+        rows = []
         for name, pace, run in cases:
             endpoint = _Endpoint(
                 network.anvil.rpc_url, pace.chain(start=head.number, start_time=head.timestamp)
