@@ -182,6 +182,9 @@ async def test_no_command_in_one_project_undoes_a_choice_in_another(service, mon
 
     await service.command("fees deposit 0 --per-day 3")
     await run(service, "release close --yes")
+    assert await limits(service) == (7 * ETHER, 5 * ETHER), "the cancelled stream still has a lock"
+    await service.world.advance(2 * 3_600)
+    await run(service, "release close --yes")
     assert await limits(service) == (5 * ETHER, 5 * ETHER)
 
 

@@ -50,6 +50,7 @@ from hourglass.operations.pay.credit import (
     find_reachable_vaults,
 )
 from hourglass.operations.pay.earnings import PendingShare, find_pending_shares, pay_if_overdue
+from hourglass.operations.pay.lower_budget import warn_if_lowered_too_far
 from hourglass.operations.pay.withdrawal import Withdrawal
 from hourglass.operations.project.settings import find_project
 from hourglass.settings.usage_errors import invalid_config_error
@@ -106,7 +107,8 @@ async def deposit(
         async with open_site(payer, chain) as site:
             parts = await top_up_destination(site, find_project(), amount_wei, budget_wei)
     elif to is None and vault is None and (folder := find_project()) is not None:
-        parts = await top_up_project(payer, folder, amount_wei, budget_wei)
+        async with warn_if_lowered_too_far(payer):
+            parts = await top_up_project(payer, folder, amount_wei, budget_wei)
     if parts and (chain not in (None, payer.chain.chain_id) or await FeeVault.find(payer.chain) is None):
         context.show_record(
             {"deposited": ETHER.format_amount(amount_wei), "account": str(account)} | _split_fields(parts),
@@ -114,7 +116,8 @@ async def deposit(
         return
     fee_vault = await find_vault_with_allowances(payer.chain, vault)
     if not parts:
-        await deposit_to_balance(payer, fee_vault, account, amount_wei, budget_wei)
+        async with warn_if_lowered_too_far(payer):
+            await deposit_to_balance(payer, fee_vault, account, amount_wei, budget_wei)
     fields: dict[str, Any] = {
         "deposited": ETHER.format_amount(amount_wei),
         "account": str(account),

@@ -20,6 +20,7 @@ from hourglass.operations.insurance.executions import is_insured
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.credit import AnyVault
 from hourglass.operations.pay.locks import VaultLock, send_refund
+from hourglass.operations.pay.lower_budget import warn_if_lowered_too_far
 from hourglass.operations.pay.next_vault import find_successor
 from hourglass.operations.safe_mode import add_caveat, start_later_part
 from hourglass.operations.schedules.account import read_funds, return_deposit
@@ -30,6 +31,10 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 STALE_BATCH = (
     "The batch reverts if one of its executions ends, or one of its refunds is sent, before it is executed. In that "
     "case, reject it and run the command again."
+)
+KEEPS_PART = (
+    "The project keeps its part of the daily budget until then, because with a lower budget this lock could stop your "
+    "other services. The next run after that gives the part up."
 )
 
 
@@ -148,12 +153,17 @@ class FeePlanner:
         is_own = lock.initiator in self.scope.initiators
         return lock.due_at is None and is_own and self.scope.includes((lock.creator, lock.workflow))
 
+    def _is_of_closed_project(self, lock: VaultLock) -> bool:
+        return lock.creator == self.scope.payer.address and lock.workflow in self.scope.closed_projects
+
     async def _plan_refunds(self) -> None:
         scope = self.scope
         for lock in scope.locks:
-            if not scope.includes((lock.creator, lock.workflow)):
+            # A workflow of the same project that was closed earlier may still wait for its refund.
+            is_left_over = lock.due_at is not None and self._is_of_closed_project(lock)
+            if not (is_left_over or scope.includes((lock.creator, lock.workflow))):
                 continue
-            what = f"the lock of execution 0x{lock.execution.hex()}"
+            what = _name_lock(lock)
             money = Money(self._chain_id, lock.vault.address, what, lock.amount, lock.currency)
             if lock.is_due(scope.now):
                 text = f"Refund {what}: {format_total([money])} in the fee vault {lock.vault.address}."
@@ -296,13 +306,35 @@ class FeePlanner:
         site = DeploymentSite(scope.payer, scope.payer)
         if users or unknown:
             part = await Part.read(site, vault, scope.closed_projects)
-            self.plan.steps += await part.give_up([*map(scope.project_of, users), *([] for _ in unknown)])
+            await self._plan_giving_up(part, [*map(scope.project_of, users), *([] for _ in unknown)])
             return
         # The last service also clears the parts of projects that were stopped in another way.
         part = await Part.read(site, vault, scope.registered)
         if part.own or budget:
             text = f"Set the daily budget in the fee vault {vault.address} to 0, so that it pays for nothing."
             self._add(text, partial(part.write, 0, 0))
+
+    async def _plan_giving_up(self, part: Part, continuing: Sequence[Sequence[str]]) -> None:
+        """Give up the closed projects' part, unless their locks still count against the vault's daily bound."""
+        payer = self.scope.payer
+        held = {
+            _name_lock(lock)
+            for lock in self.scope.locks
+            if lock.payer == payer.address and self._is_of_closed_project(lock) and lock not in self._released
+        }
+        if part.own and held:
+            self.plan.pending = [
+                _note_kept_part(money) if money.description in held else money for money in self.plan.pending
+            ]
+            return
+
+        async def give_up(step: Step) -> None:
+            assert step.apply is not None
+            async with warn_if_lowered_too_far(payer):
+                await step.apply()
+
+        for step in await part.give_up(continuing):
+            self._add(step.description, partial(give_up, step))
 
     async def _plan_withdrawal(self, vault: FeeVault, account: Address, what: str) -> None:
         """Withdraw the credit of the owner, or of its insurance account."""
@@ -323,6 +355,15 @@ class FeePlanner:
         credit = self._with_refunds(await _read_credit(vault, account), account, [vault])
         if expected := await self._price(vault.address, what, credit):
             self._add(f"Withdraw {what}: {format_total(expected)} from {vault.address}.", withdraw)
+
+
+def _name_lock(lock: VaultLock) -> str:
+    return f"the lock of execution 0x{lock.execution.hex()}"
+
+
+def _note_kept_part(lock: Money) -> Money:
+    """Add the note only once, although the next vault keeps the part too."""
+    return lock if KEEPS_PART in lock.reason else replace(lock, reason=f"{lock.reason} {KEEPS_PART}")
 
 
 async def _read_credit(vault: FeeVault, account: Address) -> dict[Address | None, int]:

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 from unittest.mock import AsyncMock
@@ -21,12 +22,14 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.services.rules.outlook import NO_OVERDRAFT
+from hourglass.operations.closing.fees import KEEPS_PART
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.operations.schedules import sponsoring
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import DAY_S
 
 pytestmark = pytest.mark.processes
 
@@ -238,6 +241,46 @@ async def test_a_project_keeps_its_part_until_its_last_workflow_is_closed(author
     for name, budget in (("ticker", 4 * ETHER), ("sibling", 3 * ETHER)):
         await author.user.run_json("release", "close", name, "--yes")
         assert (await standing(author, author.account.address))[0].budget == budget
+
+
+async def test_a_closed_streams_lock_does_not_stop_a_service_with_a_small_budget(author: Author) -> None:
+    await install_vault(author)
+    user = author.user
+    owner = author.account.address
+    async with connect(author) as payer:
+        vault = await AtCostVault.current(payer.chain)
+        await payer.send(vault.build_set_terms_call(replace(await vault.terms(), tick_fee=ETHER // 1_000)))
+        # A lock counts only until midnight, so the test begins a day.
+        midnight = ((await payer.chain.head()).timestamp // DAY_S + 1) * DAY_S
+        await payer.chain.rpc.request("evm_mine", midnight)
+    declare_second_project(author, deposit="1 ether", per_day="0.5 ether")
+    author.source = author.source.replace('timeout="2d"', 'timeout="10m"')
+    small = (await author.publish())["schedules"][0]["schedule"]
+    declare_keeper(author, deposit="5 ether", per_day="3 ether")
+    author.source += author.source.replace("ticker", "sibling")
+    author.project["workflows"].append("w.py:sibling")
+    await author.publish()
+    (large,) = [row for row in await user.run_json("schedule", "list") if row["workflow"] == "ticker"]
+    await user.run_json("schedule", "run-now", large["schedule"])
+
+    for target in ((), ("--vault", str(vault.address))):
+        assert "may wait until midnight" in await said(
+            author, "fees", "deposit", "0", "--per-day", "0.5", *target
+        )
+        await user.run_json("fees", "deposit", "0", "--per-day", "3")
+    assert "may wait" not in await said(author, "fees", "deposit", "0", "--per-day", "2.5")
+
+    await user.run_json("release", "close", "ticker", "--yes", code=5)
+    (lock,) = (await user.run_json("release", "close", "sibling", "--yes", code=5))["pending"]
+    assert int(lock["units"]) > 3 * ETHER // 2, "the lock exceeds three of the small budgets"
+    assert lock["why"].endswith(KEEPS_PART)
+    assert (await standing(author, owner))[0].budget == 3 * ETHER
+    await user.run_json("schedule", "run-now", small)
+
+    async with connect(author) as payer:
+        await payer.chain.rpc.request("evm_mine", int(datetime.fromisoformat(lock["until"]).timestamp()))
+    await user.run_json("release", "close", "sibling", "--yes")
+    assert (await standing(author, owner))[0].budget == ETHER // 2
 
 
 async def test_two_projects_share_the_budget_in_the_vault_of_0_8_0_until_the_avs_replaces_it(

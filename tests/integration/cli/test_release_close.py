@@ -184,7 +184,7 @@ async def test_another_service_keeps_running_and_keeps_the_shared_money(author: 
     assert all("other (schedule 0x" in row["why"] for row in closing["kept"])
     assert (closing["returned"], await ether_in(author, vault)) == ([], before)
     budgets = standing["daily budget"], (await user.run_json("fees", "show"))["daily budget"]
-    assert budgets == ("2 ETH", "1 ETH"), "only the closed project's part is given up"
+    assert budgets == ("2 ETH", "2 ETH"), "the closed project keeps its part while it has a lock"
     for chain_id, feed in feeds_of(other).items():
         assert (await author.gas(owner, chain_id))[2] == [feed] != [closed_feeds[chain_id]]
     (row,) = await user.run_json("schedule", "list")
@@ -193,8 +193,12 @@ async def test_another_service_keeps_running_and_keeps_the_shared_money(author: 
     started = (await user.run_json("schedule", "run-now", row["schedule"]))["execution"]
     assert (await user.run_json("fees", "bill", started))["state"] == "running"
 
+    await wait_until(author, closing["collect at"])
+    await user.run_json(*CLOSE, "ticker", "--yes")
+    assert (await user.run_json("fees", "show"))["daily budget"] == "1 ETH", "only its own part is given up"
+
     closing = await user.run_json(*CLOSE, "--yes", code=5)
-    assert (len(closing["pending"]), closing["kept"]) == (3, [])
+    assert (len(closing["pending"]), closing["kept"]) == (2, [])
     await wait_until(author, closing["collect at"])
     await user.run_json(*CLOSE, "--yes")
     assert await ether_in(author, vault) == [0, 0, 0]
