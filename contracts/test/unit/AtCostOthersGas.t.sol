@@ -71,6 +71,20 @@ contract AtCostConsumersTest is AtCostVaults {
         vm.assertTrue(paid > 2 * LEAST_PAID && paid < 3 * LEAST_PAID, "the gas of both consumers, once");
     }
 
+    /// @dev A known limit. If the vault deducted payments to other accounts, a consumer could erase a reimbursement.
+    function test_aNestedDeliveryByASecondAccountIsPaidTwice() external solvent {
+        bytes32 id = _otherResult();
+        consumer.afterwards(address(deliverer), 0, abi.encodeCall(deliverer.deliver, (deliveries, id, 2, RESULT)));
+        uint256 balance = balanceOf(address(this));
+        uint256 gasBefore = gasleft();
+        uint256 outerPaid = _deliver();
+        uint256 cost = (gasBefore - gasleft() + 21_000) * GAS_PRICE;
+        uint256 nestedPaid = balanceOf(address(deliverer));
+        vm.assertTrue(nestedPaid > LEAST_PAID, "the nested delivery");
+        vm.assertTrue(outerPaid + nestedPaid > cost, "the two accounts gain together");
+        vm.assertTrue(balance - balanceOf(address(this)) <= cost + nestedPaid, "only the nested gas is paid twice");
+    }
+
     function test_aContractIsPaidOnceForAResultThatItSendsDuringItsDelivery() external solvent {
         listed[1] = address(deliverer);
         machine.setAggregators(listed);
