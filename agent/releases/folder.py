@@ -193,7 +193,9 @@ def locked_directory(directory: Path) -> Iterator[None]:
 def write_durably(path: Path, data: bytes) -> None:
     """Replace a file durably. Any user may read it, because the agent and the operator can be different users."""
     # Set the mode explicitly, so that the umask does not apply.
-    write_atomically(path, data, set_permissions=lambda file: file.chmod(FILE_MODE), is_durable=True)
+    write_atomically(
+        path, data, mode=0o600, set_permissions=lambda file: file.chmod(FILE_MODE), is_durable=True
+    )
 
 
 def _decode_record(fields: Mapping[str, Any]) -> ReleaseRecord:

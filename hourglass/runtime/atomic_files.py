@@ -1,5 +1,6 @@
 """Replaces a file atomically: a reader sees the old content or the new content, and a failed write changes nothing."""
 
+import glob
 import os
 import secrets
 from collections.abc import Callable
@@ -49,3 +50,9 @@ def write_atomically(
         raise
     if is_durable:
         sync_folder(path.parent)
+
+
+def delete_leftovers(path: Path) -> None:
+    """Delete what killed writers of this file have left. Call it only while nothing else writes the file."""
+    for leftover in path.parent.glob(f"{STAGING_PREFIX}{glob.escape(path.name)}-????????"):
+        leftover.unlink(missing_ok=True)

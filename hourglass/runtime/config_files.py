@@ -5,7 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from hourglass.errors import ConfigError
-from hourglass.runtime.atomic_files import write_atomically
+from hourglass.runtime.atomic_files import delete_leftovers, write_atomically
 from hourglass.secrets.files import copy_permissions
 
 
@@ -23,6 +23,8 @@ def write_config_file(path: Path, text: str, *, secret: bool = False, like: Path
             with suppress(ConfigError):  # the old file belongs to another user
                 copy_permissions(temporary, path, but=stat.S_IRWXO)
 
+    # A leftover would keep an old secret after its rotation.
+    delete_leftovers(path)
     if secret:
         write_atomically(path, text.encode(), mode=0o600, set_permissions=inherit_permissions)
     else:
