@@ -91,7 +91,7 @@ class EventExecution:
 
     @property
     def is_manual(self) -> bool:
-        """True if the creator started it without a schedule. Aggregators do not know that it serves the event."""
+        """True if the creator started it without a schedule, so no schedule records that it serves the event."""
         return self.start.initiator == self.version.creator
 
     @property
