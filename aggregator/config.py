@@ -95,8 +95,8 @@ class AggregatorConfig(StrictModel):
     """The maximum ether that this process spends on gas for unsponsored executions in any 24 hours, after
     reimbursements. An execution is sponsored if the workflow's creator, or an account that the creator trusts, started
     it. Executions that pay no fee can use half of the limit. Losses on reimbursed feed updates count too, and
-    urgent updates may overdraw the limit to twice its size. A creator that promises to repay gas and does not may
-    cost half of this amount. null means no limit.
+    urgent updates may overdraw the limit to twice its size. An account that promises to repay gas and does not may
+    cost half of this amount, with all of its schedules. null means no limit.
     """
     stop_grace_s: float = Field(default=7.0, ge=0)
     """Seconds that the aggregator waits at shutdown for its pending transactions. By default, Docker allows a container

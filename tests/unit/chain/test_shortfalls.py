@@ -34,6 +34,7 @@ BOUNDED: dict[str, Callable[[Address], Call]] = {
     "feed": lambda payer: ReimbursedFeedUpdate(TARGET, b"", sponsor=payer),
     "action": lambda payer: ReimbursedAction(TARGET, b"", sponsor=payer),
     "start": lambda payer: StartOccurrence(payer, b""),
+    "owned start": lambda payer: StartOccurrence(TARGET, b"", owner=payer),
 }
 
 
@@ -56,6 +57,17 @@ class Account:
                 raise
             return False
         return True
+
+
+def test_the_schedules_of_one_owner_share_its_limit() -> None:
+    async def main() -> None:
+        account = Account()
+        for schedule in OTHERS[:2]:
+            account.mine(StartOccurrence(schedule, b"", owner=PAYER), 0)
+        assert not account.would_send(StartOccurrence(OTHERS[2], b"", owner=PAYER))
+        assert account.would_send(StartOccurrence(OTHERS[3], b"", owner=HONEST))
+
+    run_simulated(main, 0)
 
 
 @pytest.mark.parametrize("kind", BOUNDED)

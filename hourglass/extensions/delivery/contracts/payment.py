@@ -19,7 +19,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments, DeliveryCover
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.schedules.terms import DAY_S
 
 GRACE_DAYS = 14
@@ -42,6 +42,10 @@ class DeliveryPayments:
     _is_older: BoundedCache[tuple[Address, WorkflowId], bool] = field(
         default_factory=partial(BoundedCache, MAX_CACHED_WORKFLOWS)
     )
+    _subsidies: BoundedCache[tuple[Address, Address], dict[tuple[ExecutionId, PhaseIndex], int]] = field(
+        default_factory=partial(BoundedCache, MAX_CACHED_WORKFLOWS)
+    )
+    """The wei of each delivery that was admitted against a creator's funds, by replaced vault and creator."""
 
     async def check(
         self,
@@ -105,7 +109,13 @@ class DeliveryPayments:
         if await replaced.escrow(arguments.execution_id) is None:
             return False
         allowance = await replaced.allowance(workflow.creator, call.to)
-        return allowance is not None and allowance.available >= cost_wei
+        # Nothing is taken from those funds, so the deliveries that they have justified are subtracted here.
+        admitted = self._subsidies.get((replaced.address, workflow.creator), {})
+        with_this = admitted | {(arguments.execution_id, arguments.phase_index): cost_wei}
+        if allowance is None or allowance.available < sum(with_this.values()):
+            return False
+        self._subsidies.put_most_recent((replaced.address, workflow.creator), with_this)
+        return True
 
     async def _open_at_cost(self, address: Address) -> AtCostVault | None:
         """Return the vault at this address, or None if it is of an earlier kind."""

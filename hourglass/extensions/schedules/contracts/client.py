@@ -264,7 +264,8 @@ class EvmSchedules(LogBasedSchedules):
                 )
                 raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
             return decode_start_revert(error.data)
-        return StartOccurrence(schedule, data)
+        known = self._listed[False].find(schedule) or self._listed[True].find(schedule)
+        return StartOccurrence(schedule, data, owner=None if known is None else known.owner)
 
     async def past_failure_reason(self, schedule: Address, moment: int, sender: Address) -> str | None:
         """Simulate a time-based schedule's start at a past timestamp, and return the reason why it failed.

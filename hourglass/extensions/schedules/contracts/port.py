@@ -62,6 +62,8 @@ class StartOccurrence(CallContract):
     is_paid: bool = True
     """True if the schedule reimburses the gas in the same transaction."""
     restarted: ExecutionId | None = field(default=None, compare=False)
+    owner: Address | None = field(default=None, compare=False, kw_only=True)
+    """The account that created the schedule, if the factory's list names it. Nobody can choose another owner."""
 
     @property
     def is_reimbursed_in_full(self) -> bool:
@@ -71,7 +73,7 @@ class StartOccurrence(CallContract):
     @property
     def promise(self) -> Promise | None:
         """The schedule's repayment. Its owner can lower the gas price that it pays while the start is pending."""
-        return Promise(self.to, is_by_schedule=True) if self.is_paid else None
+        return Promise(self.owner or self.to, is_by_schedule=True) if self.is_paid else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,7 +93,7 @@ class RenewalAccounts(ABC):
         data = load_contract("TimedSchedule").encode_call("renew", original)
         ready = await self.schedules.simulate(sender, schedule, data)
         if not isinstance(ready, StartRejection):
-            return RenewStream(schedule, data)
+            return RenewStream(schedule, data, owner=ready.owner)
         if ready == decode_start_revert(b""):
             detail = (
                 f"Schedule {schedule} is from an earlier release, and cannot renew an execution. Its owner must run "

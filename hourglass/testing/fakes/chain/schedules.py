@@ -150,7 +150,7 @@ class MemorySchedules(LogBasedSchedules):
             ledger.simulate(call, sender, await self.chain.visible_head_with_state(), gas_price_wei=price)
         except RevertedError as error:
             return StartRejection(error.reason, error.detail, is_over=error.error_name in TERMINAL_ERRORS)
-        return call
+        return replace(call, owner=stored.owner) if schedule in state.schedules else call
 
 
 def find_sponsor(head: MinedBlock, owner: Address, account: Address) -> PayerAccount | None:

@@ -136,6 +136,7 @@ async def test_a_move_between_at_cost_vaults_subsidizes_only_what_the_replaced_v
     if was_paid:
         await replaced.sponsor(scene.deliveries.address)
     earlier = await scene.completed()
+    second = await scene.completed()
     await (await AtCost.install(scene.world)).fund(ETHER)
 
     async def is_subsidized(arguments: DeliveryArguments) -> bool:
@@ -151,6 +152,12 @@ async def test_a_move_between_at_cost_vaults_subsidizes_only_what_the_replaced_v
 
     assert await is_subsidized(earlier) is was_paid
     assert not await is_subsidized(await scene.completed())
+    if was_paid:
+        (admitted,) = default._payments._subsidies.values()
+        (cost_wei,) = admitted.values()
+        await scene.world.send(replaced.vault.build_allow_call(scene.deliveries.address, cost_wei * 3 // 2))
+        assert await is_subsidized(earlier), "a retry counts once"
+        assert not await is_subsidized(second)
 
 
 async def test_by_default_an_at_cost_vault_ends_unpaid_deliveries_after_a_grace_period(scene: Scene) -> None:

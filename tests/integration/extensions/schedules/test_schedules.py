@@ -151,8 +151,10 @@ async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: S
         await anvil.increase_time(3 * 3_600)
 
         assert await due_occurrences(schedules) == (Occurrence(made, first + 2 * 3_600),)
+        await schedules.list_served_schedules(for_events=False)
         ready = await schedules.prepare_start(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
+        assert ready.owner == me
         await sender.send(ready)
         refused = await schedules.prepare_start(Occurrence(made, 0), me)
         assert isinstance(refused, StartRejection)
