@@ -1,6 +1,6 @@
 """Moves a sponsor's gas deposit, with its terms, from earlier releases' contracts to this release's."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 
 from hourglass.chain.client import EvmChain
@@ -21,7 +21,7 @@ from hourglass.operations.gas_deposits import add_aggregators, send_terms, send_
 from hourglass.operations.gas_reserves import choose_reserve, read_pushed_keys, set_reserve
 from hourglass.operations.payer import ConnectSource, Payer
 from hourglass.operations.safe_mode import add_caveat, is_for_safe
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
 
 
 async def move_gas_deposit(
@@ -36,9 +36,12 @@ async def move_gas_deposit(
         payer.progress.warn(*await check_new_deposit(payer.network))
     unmoved_wei = {}
     if not in_use.is_current:
+        # A failed read must not leave half of the ether in a contract without terms.
+        term_changes = await _plan_terms(payer, in_use, connect_source)
         await _copy_parts(payer, in_use, known_keys)
         unmoved_wei[in_use.address] = await _advance_half(payer, in_use)
-        await _copy_terms(payer, in_use, connect_source)
+        for send in term_changes:
+            await send()
     for address in EARLIER_GAS_DEPOSITS:
         await _move_rest(payer, GasDeposits(payer.chain, in_use.block, address), unmoved_wei.get(address))
 
@@ -56,25 +59,32 @@ async def _move_rest(payer: Payer, earlier: GasDeposits, unmoved_wei: int | None
     await send_to_deposits(payer, earlier.address, "withdraw", WHOLE_BALANCE, payer.address)
     wei = balance if unmoved_wei is None else min(balance, unmoved_wei)
     if is_for_safe():
-        wei -= await _keep_in_safe(payer, wei, before.per_day)
+        reserves_wei = (await earlier.reserve(payer.address, ZERO_ADDRESS)).all_reserves
+        wei -= await _keep_in_safe(payer, wei, before.per_day + reserves_wei)
     if wei:
         await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=wei)
 
 
-async def _keep_in_safe(payer: Payer, withdrawn_wei: int, per_day: int) -> int:
+async def _keep_in_safe(payer: Payer, withdrawn_wei: int, day_wei: int) -> int:
     """Return the part of a simulated withdrawal that the batch must not count on.
 
     The real withdrawal lacks what relayers are paid until the owners have signed. The batch allows for a whole day's
-    limit, which the Safe's own ether covers first.
+    limit and reserves, `day_wei`, which the Safe's own ether covers first.
     """
     own_wei = await payer.chain.balance(payer.address) - withdrawn_wei
-    if kept_wei := max(0, min(withdrawn_wei, per_day) - own_wei):
-        chain_id = payer.chain.chain_id
+    chain_id = payer.chain.chain_id
+    if kept_wei := max(0, min(withdrawn_wei, day_wei) - own_wei):
         add_caveat(
             chain_id,
             f"Up to {ETHER.format_amount(kept_wei)} of the gas deposit stays in the Safe, because relayers are still "
             f"paid until this batch is executed. Afterwards, add it with "
             f"`hourglass gas deposit ETHER --chain {chain_id}`.",
+        )
+    if (margin_wei := own_wei + kept_wei) < withdrawn_wei:
+        add_caveat(
+            chain_id,
+            f"The batch reverts if relayers are paid more than {ETHER.format_amount(margin_wei)} before it is "
+            "executed. In that case, add ether to the Safe, or run this command again.",
         )
     return kept_wei
 
@@ -129,12 +139,18 @@ async def _find_part_keys(
                 yield key
 
 
-async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: ConnectSource) -> None:
-    """Give this release's contract the covered contracts, reserves and terms of an earlier one."""
+async def _plan_terms(
+    payer: Payer, earlier: GasDeposits, connect_source: ConnectSource
+) -> list[Callable[[], Awaitable[object]]]:
+    """Return the calls that give this release's contract an earlier one's covered contracts, reserves and terms."""
     account = await earlier.account(payer.address)
     targets = await earlier.targets(payer.address)
-    for address, target in targets.items():
-        await send_to_deposits(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
+    changes: list[Callable[[], Awaitable[object]]] = [
+        partial(
+            send_to_deposits, payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s
+        )
+        for address, target in targets.items()
+    ]
     feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
     for address in targets:
         reserve = await earlier.reserve(payer.address, address)
@@ -143,11 +159,14 @@ async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: Connec
             reserve = choose_reserve(reserve, None, keys, account.balance - reserve.all_reserves, len(feeds))
         if reserve.is_set:
             by_hand = await earlier.is_chosen(payer.address, address, reserve)
-            await set_reserve(payer, GAS_DEPOSITS, address, reserve, by_hand)
+            changes.append(partial(set_reserve, payer, GAS_DEPOSITS, address, reserve, by_hand))
     relayers = await earlier.relayers(payer.address)
     source = await connect_source()
     # A move must not change who is paid today.
     if source.chain_id == payer.chain.chain_id and set(await source.aggregators()) <= set(account.relayers):
         relayers = await add_aggregators(GasDeposits(payer.chain, earlier.block), payer.chain, relayers)
     # Aggregators switch to the new contract once it has the terms.
-    await send_terms(payer, GAS_DEPOSITS, account.per_day, account.max_gas_price, relayers)
+    return [
+        *changes,
+        partial(send_terms, payer, GAS_DEPOSITS, account.per_day, account.max_gas_price, relayers),
+    ]

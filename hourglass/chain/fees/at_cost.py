@@ -8,6 +8,7 @@ from typing import ClassVar
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.terms import Terms, overdraft_left
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, WorkflowId
@@ -55,6 +56,7 @@ class PayableGas:
 class Lock:
     """The ether that a start has set aside for its execution, in wei."""
 
+    execution: ExecutionId
     at_start: int
     left: int
 
@@ -82,6 +84,18 @@ class AtCostVault(FeeVault):
         vault = await FeeVault.find(chain)
         return None if vault is None else await cls.at(chain, vault.address)
 
+    async def find_replaced(self) -> "AtCostVault | None":
+        """Return the last at-cost vault before this one, or None if there is none or this one is not current."""
+        vaults = await read_numbered_vaults(self.chain)
+        if vaults[-1:] != [self.address]:
+            return None
+        for address in reversed(vaults):
+            if address == self.address or not await self.chain.has_code(address):
+                continue
+            if (replaced := await AtCostVault.at(self.chain, address)) is not None:
+                return replaced
+        return None
+
     async def terms(self) -> Terms:
         """Return the terms for executions that start now."""
         return Terms(*await self.read_one("terms"))
@@ -103,8 +117,11 @@ class AtCostVault(FeeVault):
         if held:
             async for event in self.events("EscrowReturned", first, last, None, account):
                 held.pop(event["executionId"], None)
-        escrows = [(amount, await self.escrow(execution)) for execution, amount in held.items()]
-        return [Lock(amount, escrow.amount) for amount, escrow in escrows if escrow and escrow.amount]
+        return [
+            Lock(execution, amount, escrow.amount)
+            for execution, amount in held.items()
+            if (escrow := await self.escrow(execution)) and escrow.amount
+        ]
 
     async def sponsored(self, account: Address, first: BlockNumber) -> list[Address]:
         """Return the contracts that the account began to sponsor from block `first` on, and still sponsors."""

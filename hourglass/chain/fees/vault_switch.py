@@ -53,8 +53,15 @@ class VaultSwitch:
     start_wei: int
     """The balance that the account's starts need at the present gas price, as far as the caller knows them."""
     deliveries: Address | None = None
-    largest_start_wei: int = 0
-    """The most that one start takes from the balance, with its lock, or 0 if the caller knows of no start."""
+    locks_by_workflow: Mapping[str, int] = field(default_factory=dict)
+    """The wei that each workflow's starts take from the balance, with their locks, as far as the caller knows them."""
+    declared_locks_wei: int = 0
+    """The same for the project that is being published, whose workflows `locks_by_workflow` then omits."""
+
+    @property
+    def all_starts_wei(self) -> int:
+        """What the account's starts take from the balance if they fall on one day."""
+        return self.declared_locks_wei + sum(self.locks_by_workflow.values())
 
     @property
     def held_wei(self) -> int:
@@ -68,8 +75,8 @@ class VaultSwitch:
 
     @property
     def rejects_starts(self) -> bool:
-        """True if a start exceeds the three budgets a day against which only the next vault counts locks."""
-        return 0 < MAX_BUDGETS_PER_DAY * self.current.budget < self.largest_start_wei
+        """True if the starts together exceed the three budgets a day against which only the next vault counts locks."""
+        return 0 < MAX_BUDGETS_PER_DAY * self.current.budget < self.all_starts_wei
 
     @property
     def restrictions(self) -> dict[Address, int]:
@@ -135,8 +142,9 @@ class VaultSwitch:
     def describe_rejection(self) -> str:
         """Return the clause that explains `rejects_starts`."""
         return (
-            f"a start that needs {ETHER.format_amount(self.largest_start_wei)} fails, because at most three daily "
-            f"budgets, {ETHER.format_amount(MAX_BUDGETS_PER_DAY * self.current.budget)}, may leave the balance in a day"
+            f"starts that need {ETHER.format_amount(self.all_starts_wei)} in all cannot be made on one day, because "
+            f"at most three daily budgets, {ETHER.format_amount(MAX_BUDGETS_PER_DAY * self.current.budget)}, may "
+            "leave the balance in a day"
         )
 
     def describe(self) -> str:

@@ -8,6 +8,7 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GasDeposits, Relayers, can_have_reserve
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.reading.scan_cache import narrow_range_of
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
@@ -16,6 +17,7 @@ from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
+from hourglass.operations.declared.gas_move_checks import check_interrupted_move
 from hourglass.operations.gas_deposits import (
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
@@ -214,6 +216,8 @@ async def move(context: AccountContext, on_chain: ChainOption = None) -> None:
     ether makes up for what relayers are paid until the batch is executed.
     """
     payer = await context.payer(on_chain)
+    if not narrow_range_of(payer.chain):
+        payer.progress.warn(*await check_interrupted_move(payer))
     await move_gas_deposit(payer, context.chain)
     await _show(payer.chain, payer.address, context.output)
 

@@ -305,7 +305,7 @@ class FeePlanner:
         scope = self.scope
         site = DeploymentSite(scope.payer, scope.payer)
         if users or unknown:
-            part = await Part.read(site, vault, scope.closed_projects)
+            part = await (await Part.read(site, vault, scope.closed_projects)).with_unmoved_projects()
             await self._plan_giving_up(part, [*map(scope.project_of, users), *([] for _ in unknown)])
             return
         # The last service also clears the parts of projects that were stopped in another way.
@@ -322,7 +322,7 @@ class FeePlanner:
             for lock in self.scope.locks
             if lock.payer == payer.address and self._is_of_closed_project(lock) and lock not in self._released
         }
-        if part.own and held:
+        if part.share and held:
             self.plan.pending = [
                 _note_kept_part(money) if money.description in held else money for money in self.plan.pending
             ]

@@ -9,7 +9,6 @@ from functools import partial
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import GasDeposits
-from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.keccak import keccak
@@ -18,6 +17,7 @@ from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.declared.plan import BalanceTerms, Plan, Step
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import send_terms, send_to_deposits
+from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.next_vault import is_latest_vault
 from hourglass.operations.pay.prepared_vault import copy_budget
 from hourglass.operations.payer import Payer
@@ -48,6 +48,10 @@ class Part:
     limit: int
     """The account's limit, which may also serve projects without a record."""
     balance: int
+    unmoved: int = 0
+    """The project's share of `limit` that only the replaced vault records. See `with_unmoved_projects`."""
+    recorded_in: AtCostVault | None = None
+    """The replaced vault, if `with_unmoved_projects` has found a record of this project there."""
 
     @classmethod
     async def read(cls, site: DeploymentSite, at: AtCostVault | GasDeposits, names: Iterable[str]) -> "Part":
@@ -78,17 +82,19 @@ class Part:
         deposit as paid. The replaced vault's records show how much of the rest can belong to others.
         """
         recorded = self.own + self.others
-        if not 0 < recorded < self.limit:
+        if not isinstance(self.contract, AtCostVault) or not 0 < recorded < self.limit:
             return self
-        payer = self.site.target
-        for address in reversed(await read_numbered_vaults(payer.chain)):
-            if address == self.contract.address or not await payer.chain.has_code(address):
-                continue
-            if (replaced := await AtCostVault.at(payer.chain, address)) is not None:
-                own, total = await replaced.part_of(payer.address, self.keys)
-                rest = max(0, self.limit - self.others - (self.own or own))
-                return replace(self, others=self.others + min(rest, total - own))
-        return self
+        if (replaced := await self.contract.find_replaced()) is None:
+            return self
+        own, total = await replaced.part_of(self.site.target.address, self.keys)
+        unmoved = 0 if self.own else min(own, self.limit - recorded)
+        others = self.others + min(self.limit - recorded - unmoved, total - own)
+        return replace(self, others=others, unmoved=unmoved, recorded_in=replaced if own else None)
+
+    @property
+    def share(self) -> int:
+        """The project's share of the limit, in whichever vault it is recorded."""
+        return self.own or self.unmoved
 
     def is_recorded(self, own: int) -> bool:
         """Return True if the contract has this amount in its place, or can record none."""
@@ -140,15 +146,23 @@ class Part:
 
     async def give_up(self, continuing: Iterable[Sequence[str]]) -> list[Step]:
         """Plan the project's end. `continuing` has the project of each service that stays, empty if it is unknown."""
-        limit = max(self.limit - self.own, min(self.limit, self.others))
+        limit = max(self.limit - self.share, min(self.limit, self.others))
         reason = ""
-        if not all([(await self.read(self.site, self.contract, workflow)).own for workflow in continuing]):
+        parts = [await self.read(self.site, self.contract, workflows) for workflows in continuing]
+        if not all([part.own or (await part.with_unmoved_projects()).share for part in parts]):
             # The limit may never have included this project's part.
             limit = self.limit
             reason = ", as before, because another service has no recorded part"
         text = f"Give up the project's part of the {self.label}, which then pays {ETHER.format_amount(limit)} a day"
-        step = Step(self.site.target.chain.chain_id, f"{text}{reason}.", partial(self.write, 0, limit))
-        return [step] if self.own else []
+        step = Step(self.site.target.chain.chain_id, f"{text}{reason}.", partial(self._clear, limit))
+        return [step] if self.share else []
+
+    async def _clear(self, limit: int) -> None:
+        payer = self.site.target
+        # The old record goes first, so that a repeated command cannot subtract it twice.
+        if (replaced := self.recorded_in) is not None:
+            await payer.send(replaced.build_set_part_call(self.keys, 0, await replaced.budget(payer.address)))
+        await self.write(0, limit)
 
 
 @dataclass(slots=True)
@@ -165,6 +179,7 @@ class BalancePlanner:
     """The steps that need the sponsorship."""
     _first_step: int = field(init=False)
     _spenders: list[tuple[str, Callable[[], Address | None]]] = field(default_factory=list)
+    _existing_schedules: list[Address] = field(default_factory=list)
     _has_schedules: bool = False
     _sponsors_a_schedule: bool = False
     _adds_a_schedule: bool = False
@@ -180,6 +195,7 @@ class BalancePlanner:
 
     async def add_ending(self, address: Address) -> None:
         """Take into account a schedule that the plan ends. Its sponsorship shows that the deposit was paid."""
+        self._existing_schedules.append(address)
         self._sponsors_a_schedule |= await self.vault.sponsors(self.payer.address, address)
 
     async def add_existing(
@@ -191,6 +207,8 @@ class BalancePlanner:
         is_sponsored = await self.vault.sponsors(payer.address, address)
         self._has_schedules |= is_schedule
         self._sponsors_a_schedule |= is_schedule and is_sponsored
+        if is_schedule:
+            self._existing_schedules.append(address)
         if has_ended:
             if is_sponsored:
                 text = f"Stop sponsoring {label} {address}, which has ended."
@@ -219,20 +237,15 @@ class BalancePlanner:
             or (self._spenders and await self.vault.sponsors(owner, deliveries))
         ):
             self._spenders.append((f"the deliveries of results by {deliveries}", lambda: deliveries))
-        joins_others = bool(part.others and not part.own)
-        # A sponsored schedule records that this project's deposit was paid. Until then the project spends nothing,
-        # so its part, or else the balance, shows what an interrupted run has paid.
-        if self._has_schedules:
-            is_new = self._adds_a_schedule and not self._sponsors_a_schedule
-        else:
-            is_new = joins_others or not (part.limit or await has_emitted(self.vault, "BudgetSet", owner))
-        adds = is_new and joins_others
+        shared = await part.with_unmoved_projects()
+        is_new = await self._is_new(shared)
+        adds = is_new and bool(part.others and not part.own)
         wei = max(0, self.budget.deposit - (0 if adds else part.balance)) if is_new else 0
-        own, per_day = self._choose_budget(
-            await part.with_unmoved_projects(), review.forecast.advised_budget, is_new
-        )
+        own, per_day = self._choose_budget(shared, review.forecast.advised_budget, is_new)
         if wei or per_day != part.limit or not part.is_recorded(own):
-            plan.steps.insert(self._first_step, self._payment_step(wei, own, per_day, part.limit, adds))
+            step = self._payment_step(wei, own, per_day, part.limit, adds)
+            is_optional = not wei and part.is_recorded(own) and await self._has_budget_of_0_8(part)
+            plan.steps.insert(self._first_step, replace(step, is_optional=is_optional))
         plan.balance = BalanceTerms(
             self.budget.deposit, own, per_day, part.balance + wei, bool(self._spenders)
         )
@@ -250,6 +263,41 @@ class BalancePlanner:
                 review, forecast=forecast, balance=part.balance + wei, budget=per_day, is_capped=is_capped
             )
 
+    async def _is_new(self, part: Part) -> bool:
+        """Return True if the project's deposit is still to be paid."""
+        if not part.limit and await self._was_stopped_before_switch():
+            return False
+        # A sponsored schedule records that this project's deposit was paid. Until then the project spends nothing,
+        # so its part, or else the balance, shows what an interrupted run has paid.
+        if self._has_schedules:
+            return self._adds_a_schedule and not self._sponsors_a_schedule
+        if part.others and not part.share:
+            return True
+        return not (part.limit or await has_emitted(self.vault, "BudgetSet", self.payer.address))
+
+    async def _was_stopped_before_switch(self) -> bool:
+        """Return True if the owner had set the replaced vault's budget to zero, and has allowed none here since."""
+        owner = self.payer.address
+        replaced = await self.vault.find_replaced()
+        if replaced is None or await replaced.budget(owner):
+            return False
+        if not await has_emitted(replaced, "BudgetSet", owner):
+            return False
+        if any(event["perDay"] for event in await search_events(self.vault, "BudgetSet", [owner])):
+            return False
+        # Closing the last service also leaves no budget, but it clears the parts and the schedules' sponsorships.
+        _, recorded = await replaced.part_of(owner, ())
+        if recorded or not self._has_schedules:
+            return True
+        return any([await replaced.sponsors(owner, schedule) for schedule in self._existing_schedules])
+
+    async def _has_budget_of_0_8(self, part: Part) -> bool:
+        """Return True if the parts exceed a budget that was moved from a vault in which projects did not add up."""
+        if part.own + part.others <= part.limit:
+            return False
+        replaced = await self.vault.find_replaced()
+        return replaced is not None and not replaced.has_overdraft
+
     def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
         """Return the project's part, and the account's budget, which other projects may need and is never lowered."""
         declared = self.budget.per_day
@@ -261,13 +309,13 @@ class BalancePlanner:
             )
             return max(part.own, declared or 0) or (advised if is_new else 0), 0
         if declared is None and not is_new:
-            return part.own or min(advised, max(0, current - part.others)), current
+            return part.share or min(advised, max(0, current - part.others)), current
         own = (part.own or advised) if declared is None else declared
         if declared is not None and part.others + declared < current and (part.own or not part.others):
             self.plan.notes.append(
                 part.explain_kept(declared, "budget", "hourglass fees deposit 0 --per-day ETHER")
             )
-        return part.choose(own, is_new and bool(part.others and not part.own))
+        return part.choose(own, is_new and bool(part.others and not part.share))
 
     async def _read_part(self) -> Part:
         return await Part.read(DeploymentSite(self.payer, self.payer), self.vault, self.workflows)

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import format_gwei
@@ -111,6 +111,8 @@ class Plan:
     """The forecast, if a balance in the fee vault pays for the executions."""
     balance: BalanceTerms | None = None
     exposure: Exposure | None = None
+    prepared_before: Exposure | None = None
+    """The next vault's exposure before the plan's optional payment into it, or None if that vault holds nothing."""
     repairs: list[Action] = field(default_factory=list)
     """Calls that precede the steps, and send a transaction only to finish a step that an earlier run began."""
     ending: set[Address] = field(default_factory=set)
@@ -137,6 +139,12 @@ class Plan:
     def warn(self, *warnings: str) -> None:
         """Add warnings to the notes."""
         self.notes += map(WarningLine, warnings)
+
+    def skip_optional_steps(self) -> None:
+        """Remove the steps to which nobody can consent."""
+        self.steps = [step for step in self.steps if not step.is_optional]
+        if self.exposure is not None:
+            self.exposure = replace(self.exposure, prepared=self.prepared_before)
 
     def deposits(self) -> dict[int, int]:
         """Return the wei that the steps pay, for each chain on which they pay any."""

@@ -180,7 +180,8 @@ class Declarations:
                     "or a terminal. Skipped:"
                 )
                 self.payer.progress.warn("\n  - ".join((text, *skipped)))
-        plan.steps = [step for step in plan.steps if not (step.is_optional and self._is_unattended)]
+        if self._is_unattended:
+            plan.skip_optional_steps()
         self._confirmed |= steps
         self._noted.update(notes)
 

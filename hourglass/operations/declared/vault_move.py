@@ -13,6 +13,7 @@ from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.fees.vault_switch import SPONSORED, VaultSwitch
+from hourglass.chain.reading.scan_cache import narrow_range_of
 from hourglass.errors import ChainError
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.plan import Plan, Step
@@ -21,8 +22,12 @@ from hourglass.operations.pay.next_vault import find_next_vault, find_successor
 from hourglass.operations.pay.prepared_vault import read_vault_switch
 from hourglass.operations.payer import Payer
 from hourglass.operations.review.exposure import Exposure
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.sponsoring import sponsor
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, format_addresses
+
+PUBLICATION_GAS = 5_000_000
+"""The gas for which a move leaves ether in the wallet. It covers a registration, a few schedules and the move."""
 
 
 async def note_replaced_vaults(plan: Plan, payer: Payer) -> None:
@@ -54,6 +59,13 @@ async def plan_vault_move(plan: Plan, payer: Payer, workflows: Sequence[str]) ->
     chain = payer.chain
     try:
         successor = await find_successor(chain)
+        if successor is not None and (blocks := narrow_range_of(chain)):
+            plan.warn(
+                f"The AVS may be about to switch to the fee vault {successor.address}. That was not checked, because "
+                f"the endpoint serves only {blocks} blocks per log query. To prepare your balance there, run this "
+                "command with another endpoint."
+            )
+            return
         is_pending = successor is not None and await find_next_vault(chain) is not None
     except ChainError as error:
         plan.warn(
@@ -116,11 +128,13 @@ class _VaultMove:
             )
         if plan.funding is not None:
             forecast = plan.funding.forecast
+            locks = switch.locks_by_workflow
             switch = replace(
                 switch,
                 start_wei=max(switch.start_wei, forecast.least_balance),
                 # The release may shorten the streams that run now.
-                largest_start_wei=max((start.lock for start in forecast.starts), default=0),
+                locks_by_workflow={name: wei for name, wei in locks.items() if name not in self.workflows},
+                declared_locks_wei=sum(start.lock for start in forecast.starts),
             )
         return switch
 
@@ -155,14 +169,14 @@ class _VaultMove:
         address = self.successor.address
         part = await self._read_part(self.successor)
         wei = self._count_unpaid(switch, part)
-        spare_wei = await payer.chain.balance(payer.address) - plan.deposits().get(payer.chain.chain_id, 0)
-        if wei > spare_wei:
+        await self._add_exposure(part.balance, min(part.limit, switch.current.budget))
+        if wei and wei > await self._read_spare_wei():
             # A lack of ether for the move must not hold up a release.
             plan.warn(
                 f"The AVS is about to switch to the fee vault {address}, and your services may stop then unless you "
-                f"pay {ETHER.format_amount(wei)} into it. Add ether to {payer.address}, and run this command again."
+                f"pay {ETHER.format_amount(wei)} into it. Add ether for that and for gas to {payer.address}, and run "
+                "this command again."
             )
-            await self._add_exposure(part.balance, min(part.limit, switch.current.budget))
             return
         self._plan_payment(switch, part, wei)
         if switch.grants or (plan.balance is not None and plan.balance.adds_spenders):
@@ -170,12 +184,19 @@ class _VaultMove:
                 f"Let the contracts that may spend your balance also spend that in the fee vault {address}."
             )
             plan.steps.append(Step(payer.chain.chain_id, text, self._grant, is_optional=True))
-        await self._add_exposure(part.balance + wei, switch.current.budget)
+        await self._add_exposure(part.balance + wei, switch.current.budget, is_paid=False)
         plan.notes.append(
             f"The AVS is about to switch to the fee vault {address}. Your present balance pays until then. After the "
             "switch, once that balance's last execution has ended, run `hourglass fees withdraw --vault "
             f"{self.current.address}`, and top up the new balance with `hourglass fees deposit`."
         )
+
+    async def _read_spare_wei(self) -> int:
+        """Return what the wallet holds beyond the plan's other deposits and its gas, which a Safe does not pay."""
+        chain = self.payer.chain
+        fees = await chain.fees()
+        gas_wei = 0 if is_for_safe() else PUBLICATION_GAS * (2 * fees.base_fee_wei + fees.priority_fee_wei)
+        return await chain.balance(self.payer.address) - self.plan.deposits().get(chain.chain_id, 0) - gas_wei
 
     def _count_unpaid(self, switch: VaultSwitch, part: Part) -> int:
         deposit = 0 if self.plan.balance is None else self.plan.balance.deposit
@@ -220,9 +241,13 @@ class _VaultMove:
             if limit != SPONSORED:
                 await self.payer.send(self.successor.build_allow_call(spender, limit))
 
-    async def _add_exposure(self, balance: int, budget: int) -> None:
+    async def _add_exposure(self, balance: int, budget: int, is_paid: bool = True) -> None:
+        """Without `is_paid`, the amounts hold only if the plan's optional steps are taken."""
         if not balance:
             return
         account = await self.current.account(self.payer.address)
         exposure = self.plan.exposure or Exposure(account.balance, account.budget, is_capped=False)
-        self.plan.exposure = replace(exposure, prepared=Exposure(balance, budget, is_capped=True))
+        prepared = Exposure(balance, budget, is_capped=True)
+        self.plan.exposure = replace(exposure, prepared=prepared)
+        if is_paid:
+            self.plan.prepared_before = prepared

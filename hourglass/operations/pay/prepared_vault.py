@@ -3,6 +3,7 @@
 A command changes the current vault first. If it is interrupted, `VaultSwitch` shows the difference.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 
 from hourglass.chain.client import EvmChain
@@ -36,9 +37,27 @@ async def read_vault_switch(
     price_wei = (await current.terms()).lock_price_wei((await current.chain.fees()).base_fee_wei)
     start_wei = (LOCKED_RESULT_GAS + LOCKED_START_GAS) * price_wei
     deliveries = None if config.deliveries is None else Address.parse(config.deliveries)
-    largest_wei = max((lock.at_start + LOCKED_START_GAS * price_wei for lock in locks), default=0)
+    by_workflow = await _sum_by_workflow(current.chain, locks, LOCKED_START_GAS * price_wei)
     prepared = await _read_standing(successor, owner, await _read_locks(successor, owner))
-    return VaultSwitch(successor.address, standing, prepared, start_wei, deliveries, largest_wei)
+    return VaultSwitch(successor.address, standing, prepared, start_wei, deliveries, by_workflow)
+
+
+async def _sum_by_workflow(chain: EvmChain, locks: Sequence[Lock], start_gas_wei: int) -> dict[str, int]:
+    """Return the wei that each workflow's starts need.
+
+    A repeated start counts once, because an ended stream keeps its lock for a while beside its successor's.
+    """
+    needs: dict[tuple[str, Address, bytes], int] = {}
+    for lock in locks:
+        view = await chain.execution(lock.execution)
+        if view is None or (workflow := await chain.workflow(view.workflow_id)) is None:
+            continue  # A reorg has removed the start.
+        start = workflow.definition.name, view.initiator, view.payload
+        needs[start] = max(needs.get(start, 0), lock.at_start + start_gas_wei)
+    totals: Counter[str] = Counter()
+    for (name, _, _), wei in needs.items():
+        totals[name] += wei
+    return totals
 
 
 async def _read_locks(vault: AtCostVault, owner: Address) -> list[Lock]:

@@ -49,10 +49,21 @@ async def find_budgeted_vault(chain: EvmChain, owner: Address) -> AtCostVault | 
 
 
 async def lacks_allowance(vault: AtCostVault, owner: Address, spender: Address) -> bool:
-    """Return True if the owner does not sponsor the spender, and has never set its daily limit. Raises ChainError."""
-    return not await vault.sponsors(owner, spender) and not await has_emitted(
-        vault, "SpenderAllowed", owner, spender
-    )
+    """Return True if the owner does not sponsor the spender, and has never set its daily limit. Raises ChainError.
+
+    A limit of zero in the replaced vault counts too, so that a switch of vaults undoes no revocation.
+    """
+    if await vault.sponsors(owner, spender) or await has_emitted(vault, "SpenderAllowed", owner, spender):
+        return False
+    replaced = await vault.find_replaced()
+    return replaced is None or not await _has_revoked(replaced, owner, spender)
+
+
+async def _has_revoked(vault: AtCostVault, owner: Address, spender: Address) -> bool:
+    allowance = await vault.allowance(owner, spender)
+    if await vault.sponsors(owner, spender) or (allowance is not None and allowance.per_day):
+        return False
+    return await has_emitted(vault, "SpenderAllowed", owner, spender)
 
 
 async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool:

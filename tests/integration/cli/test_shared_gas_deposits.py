@@ -226,6 +226,7 @@ async def test_a_safe_without_ether_moves_a_deposit_that_pays_while_its_owners_s
     await safe.execute_file(batch["file"])
     assert (await author.gas(safe.address, 31_337))[:2] == ("0.9 ETH", "0.1 ETH")
     assert "0.1 ETH of the gas deposit stays in the Safe" in str(batch)
+    assert "reverts if relayers are paid more than 0.1 ETH" in str(batch)
 
 
 async def test_a_deposit_for_aggregators_of_0_9_0_moves_with_its_parts_once_they_upgrade(
@@ -305,6 +306,11 @@ async def test_the_rerun_of_an_interrupted_move_names_the_ether_in_the_wallet(au
                     payer, author.folder, SwitchOptions(force=True), mirrors=[author.mirror]
                 )
         author.stops_after = ()
+        async with connect(author) as payer, open_site(payer, DESTINATION) as site:
+            snapshot = await site.target.chain.rpc.request("evm_snapshot")
+            rerun = await author.user.run("gas", "move", "--chain", str(DESTINATION))
+            await site.target.chain.rpc.request("evm_revert", snapshot)
+        assert "0.5 ETH was withdrawn" in " ".join(rerun.output.split())
         output = await publish_output(author)
         assert "0.5 ETH was withdrawn from an earlier gas deposit" in output
         assert "cannot spend" not in output

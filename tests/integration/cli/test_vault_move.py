@@ -167,9 +167,82 @@ async def test_a_stream_that_locks_more_than_three_budgets_is_not_ready(author: 
     schedule = (await author.publish())["schedules"][0]["schedule"]
     switch = await Switch.deploy(author)
     await switch.advance()
-    assert "After the switch, a start that needs" in await said(author, *author.write(), "--yes")
+    assert "After the switch, starts that need" in await said(author, *author.write(), "--yes")
     assert await switch.start(schedule) == switch.old
-    assert "not ready there: a start that needs" in await said(author, "fees", "show")
+    assert "not ready there: starts that need" in await said(author, "fees", "show")
+
+
+async def test_a_safes_batch_prepares_the_next_vault_without_yes(author: Author) -> None:
+    await install_vault(author, RELEASE_0_9_0)
+    safe = author.user.safe.address
+    async with connect(author) as payer:
+        allow = payer.chain.machine.encode_call("authorizeWorkflowCreator", str(safe), True)
+        await payer.send(CallContract(payer.chain.state_machine, allow))
+    declare_keeper(author, per_day="1 ether")
+    await author.user.do(*author.write())
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    await author.user.do(*author.write())
+    async with connect(author) as payer:
+        account = await AtCostVault(payer.chain, switch.new).account(safe)
+    assert (account.balance, account.budget) == (ETHER, ETHER)
+
+
+async def test_a_stop_and_a_revocation_survive_the_switch(author: Author) -> None:
+    await install_vault(author, RELEASE_0_9_0)
+    deliveries = declare_keeper(author, per_day="1 ether")
+    await author.publish()
+    await said(author, "fees", "allow", "0")
+    await said(author, "fees", "deposit", "0", "--per-day", "0")
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    await switch.advance(DELAY_S)
+    assert "has no daily budget" in (await author.user.run(*author.write(), "--yes")).output
+    assert await switch.prepared() == (0, 0)
+    await said(author, "fees", "deposit", "1", "--per-day", "1")
+    await author.user.run(*author.write(), "--yes")
+    assert await switch.prepared() == (ETHER, ETHER)
+    async with connect(author) as payer:
+        assert not await AtCostVault(payer.chain, switch.new).sponsors(payer.address, deliveries)
+
+
+async def test_a_project_without_a_schedule_that_moves_late_adds_nothing(author: Author) -> None:
+    def declare_other() -> None:
+        declare_second_project(author, per_day="1 ether")
+        author.source = author.source.replace('ticker.every("1m")', "")
+
+    await install_vault(author, RELEASE_0_9_0)
+    declare_other()
+    await author.publish()
+    declare_keeper(author, per_day="2 ether")
+    await author.publish()
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    await author.publish()
+    await switch.advance(DELAY_S)
+    declare_other()
+    await author.publish()
+    assert await switch.prepared() == (ETHER, 3 * ETHER)
+
+
+@pytest.mark.soak
+async def test_projects_that_shared_a_budget_of_0_8_0_publish_unattended_after_the_switch(
+    author: Author,
+) -> None:
+    await install_vault(author, RELEASE_0_8_0)
+
+    async def publish_both() -> None:
+        for declare in (declare_keeper, declare_second_project):
+            declare(author, per_day="1 ether")
+            await author.publish()
+
+    await publish_both()
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    await publish_both()
+    await switch.advance(DELAY_S)
+    await said(author, *author.write())
+    assert await switch.prepared() == (2 * ETHER, ETHER)
 
 
 async def test_nothing_is_paid_into_a_scheduled_vault_that_is_not_this_releases_build(author: Author) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from hourglass.chain.fees import at_cost
 from hourglass.chain.fees.at_cost import AtCostVault, Lock, PayableGas
 from hourglass.chain.fees.covers import describe_shortfall
 from hourglass.chain.fees.terms import Terms
@@ -16,7 +17,6 @@ from hourglass.chain.fees.vault_switch import SPONSORED, Standing, VaultSwitch
 from hourglass.extensions.services.facts import ServiceFacts
 from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.rules.outlook import NOTE, judge_vault_switch
-from hourglass.operations.declared import balance as declared_balance
 from hourglass.operations.declared import vault_move
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.plan import BalanceTerms, Plan
@@ -26,7 +26,7 @@ from hourglass.operations.pay.credit import allow_spender, deposit_to_balance
 from hourglass.operations.progress import Progress
 from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.schedules.sponsoring import end_sponsorship, sponsor
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ExecutionId
 
 ETHER = 10**18
 OLD, NEW, OWNER, MACHINE, DELIVERIES, SCHEDULE, LATER_SCHEDULE = (
@@ -89,6 +89,10 @@ def returning(value: Any) -> Callable[..., Awaitable[Any]]:
     return read
 
 
+def lock_of(workflow: str, wei: int) -> Lock:
+    return Lock(ExecutionId(workflow.encode()), at_start=wei, left=ETHER // 100)
+
+
 class World:
     """The real operations on two vaults in memory. The account has one ether and a budget in the old vault."""
 
@@ -99,12 +103,20 @@ class World:
         async def search(vault: MemoryVault, *_: object) -> list[dict[str, Address]]:
             return [{"spender": spender} for spender in vault.limits]
 
-        fees = returning(SimpleNamespace(base_fee_wei=10**9))
+        async def execution(name: bytes) -> SimpleNamespace:
+            return SimpleNamespace(workflow_id=name, initiator=SCHEDULE, payload=b"")
+
+        async def workflow(name: bytes) -> SimpleNamespace:
+            return SimpleNamespace(definition=SimpleNamespace(name=name.decode()))
+
+        fees = returning(SimpleNamespace(base_fee_wei=10**9, priority_fee_wei=0))
         chain: Any = SimpleNamespace(
             chain_id=1, state_machine=MACHINE, fees=fees, balance=returning(100 * ETHER)
         )
         chain.start_block = returning(0)
         chain.has_code = returning(True)
+        chain.execution = execution
+        chain.workflow = workflow
         self.payer: Any = SimpleNamespace(
             chain=chain,
             address=OWNER,
@@ -258,10 +270,44 @@ async def test_a_payer_with_an_allowance_and_no_budget_is_moved(world: World) ->
     assert (world.has_equal_limits(), world.new.balance) == (True, 3 * ETHER // 10)
 
 
-async def test_without_the_ether_for_a_move_nothing_marks_its_deposit_as_paid(world: World) -> None:
-    world.payer.chain.balance = returning(ETHER - 1)
+@pytest.mark.parametrize("wallet", [ETHER - 1, ETHER], ids=["no deposit", "no gas"])
+async def test_without_the_ether_for_a_move_nothing_marks_its_deposit_as_paid(
+    world: World, wallet: int
+) -> None:
+    world.payer.chain.balance = returning(wallet)
     plan = await world.publish()
     assert (plan.steps, len(plan.notes)) == ([], 1)
+
+
+async def test_an_endpoint_with_a_narrow_range_gets_a_warning_instead_of_a_search(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(vault_move, "narrow_range_of", lambda _: 10)
+    monkeypatch.delattr(vault_move, "find_next_vault")
+    plan = await world.publish()
+    assert (plan.steps, len(plan.notes)) == ([], 1)
+
+
+@pytest.mark.parametrize("prepared", [0, ETHER // 2])
+async def test_a_skipped_payment_is_not_exposed(world: World, prepared: int) -> None:
+    world.new.balance = prepared
+    plan = await world.publish(has_consent=False)
+    plan.skip_optional_steps()
+    assert plan.exposure is not None
+    assert plan.exposure.total_balance == ETHER + prepared
+
+
+@pytest.mark.parametrize(("declared", "is_rejected"), [(ETHER // 10, False), (ETHER, True)])
+async def test_a_publication_adds_its_declared_starts_to_the_other_projects_locks(
+    world: World, declared: int, is_rejected: bool
+) -> None:
+    world.old.running = [lock_of("first", ETHER), lock_of("second", ETHER)]
+    funding: Any = SimpleNamespace(
+        forecast=SimpleNamespace(least_balance=0, starts=[SimpleNamespace(lock=declared)])
+    )
+    plan = Plan(funding=funding)
+    await vault_move.plan_vault_move(plan, world.payer, ["first"])
+    assert any("After the switch, starts that need" in str(note) for note in plan.notes) == is_rejected
 
 
 @pytest.mark.parametrize("dust", [0, 1])
@@ -277,11 +323,20 @@ async def test_a_lock_that_returns_after_a_withdrawal_moves_only_its_own_amount(
         assert world.new.balance == ETHER // 20
 
 
-@pytest.mark.parametrize(("lock", "is_rejected"), [(ETHER, False), (3 * ETHER // 2, True)])
+@pytest.mark.parametrize(
+    ("locks", "is_rejected"),
+    [
+        ([lock_of("first", ETHER // 100), lock_of("second", ETHER)], False),
+        ([lock_of("first", 3 * ETHER // 2)], True),
+        ([lock_of("first", ETHER), lock_of("second", ETHER)], True),
+        ([lock_of("first", ETHER), lock_of("first", ETHER)], False),
+    ],
+    ids=["both fit", "one is too long", "each fits alone", "a stream and its successor"],
+)
 async def test_a_start_beyond_three_budgets_is_a_difference_until_the_budget_is_raised(
-    world: World, lock: int, is_rejected: bool
+    world: World, locks: list[Lock], is_rejected: bool
 ) -> None:
-    world.old.running = [Lock(ETHER // 100, ETHER // 100), Lock(at_start=lock, left=ETHER // 10)]
+    world.old.running = locks
     plan = await world.publish()
     switch = await world.compare()
     assert switch.list_differences() == [switch.describe_rejection()] * is_rejected
@@ -314,10 +369,35 @@ async def test_a_new_part_after_the_switch_keeps_the_share_of_projects_that_have
     for name, per_day in old_parts.items():
         await (await read_part(world.old, name)).write(per_day, 6)
     await (await read_part(world.new, moved)).write(old_parts[moved], 6)
-    monkeypatch.setattr(declared_balance, "read_numbered_vaults", returning([OLD, NEW]))
+    monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([OLD, NEW]))
     monkeypatch.setattr(AtCostVault, "at", returning(world.old))
     await (await (await read_part(world.new, raised)).with_unmoved_projects()).top_up(0, 5)
     assert world.new.per_day == limit
+
+
+@pytest.mark.parametrize(("closed", "limit"), [("first", 5), ("second", 4)], ids=["moved", "unmoved"])
+async def test_closing_after_the_switch_gives_up_a_share_once(
+    world: World, monkeypatch: pytest.MonkeyPatch, closed: str, limit: int
+) -> None:
+    async def read_part(vault: MemoryVault, name: str) -> Part:
+        return await Part.read(DeploymentSite(world.payer, world.payer), vault, [name])
+
+    parts = {"first": 1, "second": 2, "third": 3}
+    for name, per_day in parts.items():
+        await (await read_part(world.old, name)).write(per_day, 6)
+    await (await read_part(world.new, "first")).write(1, 6)
+    await (await read_part(world.new, "third")).write(3, 6)
+    monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([OLD, NEW]))
+    monkeypatch.setattr(AtCostVault, "at", returning(world.old))
+    monkeypatch.setattr(FeeVault, "find_or_raise", returning(world.new))
+    monkeypatch.setattr(prepared_vault, "find_successor", returning(None))
+    for _ in range(2):
+        part = await (await read_part(world.new, closed)).with_unmoved_projects()
+        for step in await part.give_up([name] for name in parts if name != closed):
+            assert step.apply is not None
+            await step.apply()
+        assert (world.new.per_day, world.old.per_day) == (limit, 6)
+        assert (await read_part(world.old, closed)).own == 0
 
 
 @pytest.mark.parametrize(("budget", "replaced", "per_day"), [(1, 0, 3), (0, 0, 10), (1, 20, 23)])
