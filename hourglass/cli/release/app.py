@@ -202,7 +202,7 @@ async def publish(
 
     def confirm(is_routine: bool) -> bool:
         require_consent("Publish, and apply this plan?", yes or (is_routine and not sys.stdin.isatty()))
-        return yes or is_for_safe() or sys.stdin.isatty()
+        return yes or sys.stdin.isatty()
 
     switch = await publish_project(
         await context.payer(),

@@ -172,7 +172,7 @@ async def test_a_stream_that_locks_more_than_three_budgets_is_not_ready(author: 
     assert "not ready there: starts that need" in await said(author, "fees", "show")
 
 
-async def test_a_safes_batch_prepares_the_next_vault_without_yes(author: Author) -> None:
+async def test_a_safes_batch_prepares_the_next_vault_only_with_yes(author: Author) -> None:
     await install_vault(author, RELEASE_0_9_0)
     safe = author.user.safe.address
     async with connect(author) as payer:
@@ -182,7 +182,8 @@ async def test_a_safes_batch_prepares_the_next_vault_without_yes(author: Author)
     await author.user.do(*author.write())
     switch = await Switch.deploy(author)
     await switch.advance()
-    await author.user.do(*author.write())
+    assert (await author.user.propose(*author.write()))["batches"] == []
+    await author.user.do(*author.write(), "--yes")
     async with connect(author) as payer:
         account = await AtCostVault(payer.chain, switch.new).account(safe)
     assert (account.balance, account.budget) == (ETHER, ETHER)
