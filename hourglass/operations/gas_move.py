@@ -59,21 +59,29 @@ async def _move_rest(payer: Payer, earlier: GasDeposits, unmoved_wei: int | None
     await send_to_deposits(payer, earlier.address, "withdraw", WHOLE_BALANCE, payer.address)
     wei = balance if unmoved_wei is None else min(balance, unmoved_wei)
     if is_for_safe():
-        reserves_wei = (await earlier.reserve(payer.address, ZERO_ADDRESS)).all_reserves
-        wei -= await _keep_in_safe(payer, wei, before.per_day + reserves_wei)
+        spare_wei = await _count_spare_wei(payer, GasDeposits(payer.chain, latest.block), wei)
+        wei -= await _keep_in_safe(payer, wei, before.per_day, spare_wei)
     if wei:
         await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=wei)
 
 
-async def _keep_in_safe(payer: Payer, withdrawn_wei: int, day_wei: int) -> int:
+async def _count_spare_wei(payer: Payer, deposits: GasDeposits, added_wei: int) -> int:
+    """Return how much of `added_wei` the deposit can do without, and still hold its reserves and a daily limit."""
+    account = await deposits.account(payer.address)
+    reserves_wei = (await deposits.reserve(payer.address, ZERO_ADDRESS)).all_reserves
+    return max(0, account.balance + added_wei - reserves_wei - account.per_day)
+
+
+async def _keep_in_safe(payer: Payer, withdrawn_wei: int, per_day_wei: int, spare_wei: int) -> int:
     """Return the part of a simulated withdrawal that the batch must not count on.
 
     The real withdrawal lacks what relayers are paid until the owners have signed. The batch allows for a whole day's
-    limit and reserves, `day_wei`, which the Safe's own ether covers first.
+    limit, which the Safe's own ether covers first. It keeps at most `spare_wei`: a batch that reverts leaves the old
+    deposit paying, but one that deposits too little stops ordinary updates.
     """
     own_wei = await payer.chain.balance(payer.address) - withdrawn_wei
     chain_id = payer.chain.chain_id
-    if kept_wei := max(0, min(withdrawn_wei, day_wei) - own_wei):
+    if kept_wei := min(spare_wei, max(0, min(withdrawn_wei, per_day_wei) - own_wei)):
         add_caveat(
             chain_id,
             f"Up to {ETHER.format_amount(kept_wei)} of the gas deposit stays in the Safe, because relayers are still "

@@ -303,9 +303,10 @@ class BalancePlanner:
         declared = self.budget.per_day
         current = part.limit
         if not current and (part.own or part.others or not is_new):
+            amount = "0" if part.balance else "ETHER"
             self.plan.warn(
-                "The balance has no daily budget, so it pays for nothing. To continue, run `hourglass fees deposit 0 "
-                "--per-day ETHER`."
+                "The balance has no daily budget, so it pays for nothing. To continue, run `hourglass fees deposit "
+                f"{amount} --per-day ETHER`."
             )
             return max(part.own, declared or 0) or (advised if is_new else 0), 0
         if declared is None and not is_new:

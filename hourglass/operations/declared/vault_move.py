@@ -23,7 +23,7 @@ from hourglass.operations.pay.prepared_vault import read_vault_switch
 from hourglass.operations.payer import Payer
 from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.safe_mode import is_for_safe
-from hourglass.operations.schedules.sponsoring import sponsor
+from hourglass.operations.schedules.sponsoring import sponsor_in
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, format_addresses
 
 PUBLICATION_GAS = 5_000_000
@@ -236,7 +236,7 @@ class _VaultMove:
 
     async def _set_limits(self, limits: Mapping[Address, int]) -> None:
         sponsored = [spender for spender, limit in limits.items() if limit == SPONSORED]
-        await sponsor(self.payer, self.successor, sponsored)
+        await sponsor_in(self.payer, self.successor, sponsored)
         for spender, limit in limits.items():
             if limit != SPONSORED:
                 await self.payer.send(self.successor.build_allow_call(spender, limit))

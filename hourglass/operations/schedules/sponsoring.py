@@ -2,8 +2,10 @@
 
 from collections.abc import Sequence
 
+from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.extensions.schedules.contracts.budget import default_event_limit, is_default_event_limit
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
@@ -74,17 +76,46 @@ async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool
 
 
 async def sponsor(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
-    """Sponsor the spenders that are not sponsored yet, also in a prepared next vault. Raises ChainError."""
-    await _sponsor_in(payer, vault, spenders)
+    """Sponsor the spenders that are not sponsored yet, also in a prepared next vault. Raises ChainError.
+
+    Deliveries that had a daily limit in the replaced vault get that limit instead.
+    """
+    address = payer.network.chain.deliveries
+    deliveries = None if address is None else Address.parse(address)
+    if (
+        deliveries is not None
+        and deliveries in spenders
+        and await _carry_over_limit(payer, vault, deliveries)
+    ):
+        spenders = [spender for spender in spenders if spender != deliveries]
+    await sponsor_in(payer, vault, spenders)
     await _copy_sponsorship(payer, vault, spenders)
+
+
+async def _carry_over_limit(payer: Payer, vault: AtCostVault, deliveries: Address) -> Receipt | None:
+    """Set the daily limit that deliveries had in the replaced vault. Return None if they had none.
+
+    Sponsoring them instead would raise that limit to the whole budget.
+    """
+    replaced = await vault.find_replaced()
+    if replaced is None or await replaced.sponsors(payer.address, deliveries):
+        return None
+    allowance = await replaced.allowance(payer.address, deliveries)
+    if allowance is None or not allowance.per_day or await vault.sponsors(payer.address, deliveries):
+        return None
+    payer.progress.note(
+        f"Deliveries keep their daily limit from the replaced vault: {ETHER.format_amount(allowance.per_day)}."
+    )
+    return await payer.send(vault.build_allow_call(deliveries, allowance.per_day))
 
 
 async def _copy_sponsorship(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
     if spenders and (successor := await find_prepared_vault(payer, vault)) is not None:
-        await _sponsor_in(payer, successor, spenders)
+        await sponsor_in(payer, successor, spenders)
 
 
-async def _sponsor_in(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
+async def sponsor_in(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
+    """Sponsor the spenders that are not sponsored yet, in this vault only. Raises ChainError."""
     new = [spender for spender in dict.fromkeys(spenders) if not await vault.sponsors(payer.address, spender)]
     if new:
         await payer.send(vault.build_sponsor_call(new))
@@ -114,6 +145,8 @@ async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> in
         return 0
     if not await lacks_allowance(vault, payer.address, deliveries):
         return 0
+    if (carried := await _carry_over_limit(payer, vault, deliveries)) is not None:
+        return carried.gas_used
     receipt = await payer.sender.send(vault.build_sponsor_call([deliveries]))
     await _copy_sponsorship(payer, vault, [deliveries])
     payer.progress.note(

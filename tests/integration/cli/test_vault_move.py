@@ -198,13 +198,31 @@ async def test_a_stop_and_a_revocation_survive_the_switch(author: Author) -> Non
     switch = await Switch.deploy(author)
     await switch.advance()
     await switch.advance(DELAY_S)
-    assert "has no daily budget" in (await author.user.run(*author.write(), "--yes")).output
+    warning = " ".join((await author.user.run(*author.write(), "--yes")).output.split())
+    assert "has no daily budget" in warning
+    assert "To continue, run `hourglass fees deposit ETHER --per-day ETHER`" in warning
     assert await switch.prepared() == (0, 0)
     await said(author, "fees", "deposit", "1", "--per-day", "1")
     await author.user.run(*author.write(), "--yes")
     assert await switch.prepared() == (ETHER, ETHER)
     async with connect(author) as payer:
         assert not await AtCostVault(payer.chain, switch.new).sponsors(payer.address, deliveries)
+
+
+@pytest.mark.parametrize("code", [1, 2], ids=["unchanged", "a new version"])
+async def test_a_limit_on_deliveries_survives_the_switch(author: Author, code: int) -> None:
+    await install_vault(author, RELEASE_0_9_0)
+    deliveries = declare_keeper(author, per_day="1 ether")
+    await author.publish()
+    await said(author, "fees", "allow", "0.01")
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    await switch.advance(DELAY_S)
+    await author.publish(code)
+    async with connect(author) as payer:
+        vault = AtCostVault(payer.chain, switch.new)
+        assert not await vault.sponsors(payer.address, deliveries)
+        assert (await vault.allowance(payer.address, deliveries)).per_day == ETHER // 100
 
 
 async def test_a_project_without_a_schedule_that_moves_late_adds_nothing(author: Author) -> None:

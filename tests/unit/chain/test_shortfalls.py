@@ -59,6 +59,16 @@ class Account:
         return True
 
 
+def test_a_consumer_that_erases_repayments_does_not_stop_its_creators_starts() -> None:
+    async def main() -> None:
+        account = Account()
+        account.mine(BOUNDED["delivery"](PAYER), 0, LIMIT_WEI)
+        assert not account.would_send(BOUNDED["delivery"](PAYER))
+        assert account.would_send(BOUNDED["owned start"](PAYER))
+
+    run_simulated(main, 0)
+
+
 def test_the_schedules_of_one_owner_share_its_limit() -> None:
     async def main() -> None:
         account = Account()

@@ -43,11 +43,19 @@ async def test_an_unreachable_source_chain_moves_no_ether(earlier: AsyncMock, se
     send.assert_not_called()
 
 
-async def test_a_safe_keeps_a_daily_limit_and_the_reserves(
-    earlier: AsyncMock, send: AsyncMock, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("own_wei", [0, 4, 10, 500])
+@pytest.mark.parametrize("reserves_wei", [0, 50, 85, 95, 200])
+async def test_a_safe_keeps_a_daily_limit_unless_ordinary_updates_need_it(
+    earlier: AsyncMock, send: AsyncMock, monkeypatch: pytest.MonkeyPatch, reserves_wei: int, own_wei: int
 ) -> None:
+    """The deposit was 100 wei with a daily limit of 10, and its first half has moved."""
     monkeypatch.setattr(gas_move, "is_for_safe", lambda: True)
     monkeypatch.setattr(gas_move, "add_caveat", Mock())
-    payer = Mock(chain=SimpleNamespace(chain_id=1, head=AsyncMock(), balance=AsyncMock(return_value=100)))
-    await gas_move._move_rest(payer, earlier, None)
-    assert send.call_args.kwargs == {"value_wei": 65}
+    earlier.account.return_value = GasAccount(balance=50, per_day=10)
+    earlier.reserve.return_value = GasReserve(all_reserves=reserves_wei)
+    chain = SimpleNamespace(chain_id=1, head=AsyncMock(), balance=AsyncMock(return_value=50 + own_wei))
+    await gas_move._move_rest(Mock(chain=chain), earlier, 50)
+    moved_wei = 50 + send.call_args.kwargs["value_wei"]
+    assert min(10, moved_wei - reserves_wei) == min(10, 100 - reserves_wei), "as much is available as before"
+    if reserves_wei <= 80:
+        assert own_wei + 100 - moved_wei == max(own_wei, 10)
