@@ -96,7 +96,7 @@ class AggregatorConfig(StrictModel):
     reimbursements. An execution is sponsored if the workflow's creator, or an account that the creator trusts, started
     it. Executions that pay no fee can use half of the limit. Losses on reimbursed feed updates count too, and
     urgent updates may overdraw the limit to twice its size. An account that promises to repay gas and does not may
-    cost half of this amount, with all of its schedules. null means no limit.
+    cost half of this amount with its deliveries, and another half with all of its schedules. null means no limit.
     """
     stop_grace_s: float = Field(default=7.0, ge=0)
     """Seconds that the aggregator waits at shutdown for its pending transactions. By default, Docker allows a container

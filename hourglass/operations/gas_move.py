@@ -20,7 +20,7 @@ from hourglass.operations.aggregator_features import check_new_deposit
 from hourglass.operations.gas_deposits import add_aggregators, send_terms, send_to_deposits
 from hourglass.operations.gas_reserves import choose_reserve, read_pushed_keys, set_reserve
 from hourglass.operations.payer import ConnectSource, Payer
-from hourglass.operations.safe_mode import add_caveat, is_for_safe
+from hourglass.operations.safe_mode import add_caveat, is_for_safe, start_later_part
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
 
 
@@ -34,6 +34,9 @@ async def move_gas_deposit(
     in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
     if not (await GasDeposits(payer.chain, in_use.block).account(payer.address)).has_terms:
         payer.progress.warn(*await check_new_deposit(payer.network))
+    start_later_part(
+        payer.chain.chain_id, "This part moves the gas deposit. If it reverts, the earlier parts stand."
+    )
     unmoved_wei = {}
     if not in_use.is_current:
         # A failed read must not leave half of the ether in a contract without terms.
@@ -66,10 +69,14 @@ async def _move_rest(payer: Payer, earlier: GasDeposits, unmoved_wei: int | None
 
 
 async def _count_spare_wei(payer: Payer, deposits: GasDeposits, added_wei: int) -> int:
-    """Return how much of `added_wei` the deposit can do without, and still hold its reserves and a daily limit."""
+    """Return how much ether the deposit can do without for a while, once it has received `added_wei`.
+
+    It keeps its reserves, and of the rest a daily limit or one half, whichever is less.
+    """
     account = await deposits.account(payer.address)
     reserves_wei = (await deposits.reserve(payer.address, ZERO_ADDRESS)).all_reserves
-    return max(0, account.balance + added_wei - reserves_wei - account.per_day)
+    unreserved_wei = max(0, account.balance + added_wei - reserves_wei)
+    return max(unreserved_wei - account.per_day, unreserved_wei // 2)
 
 
 async def _keep_in_safe(payer: Payer, withdrawn_wei: int, per_day_wei: int, spare_wei: int) -> int:
@@ -158,6 +165,13 @@ async def _plan_terms(
             send_to_deposits, payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s
         )
         for address, target in targets.items()
+    ]
+    # An interrupted move may have copied a cover that the owner has revoked since.
+    copied = await GasDeposits(payer.chain, earlier.block).targets(payer.address)
+    changes += [
+        partial(send_to_deposits, payer, GAS_DEPOSITS, "setTarget", address, 0, 0)
+        for address in copied
+        if address not in targets
     ]
     feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
     for address in targets:

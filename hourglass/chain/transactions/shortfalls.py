@@ -3,8 +3,8 @@
 No read before a transaction proves its repayment. A payer can change its terms first, and the fee vaults up to release
 0.9.0 let a consumer erase the repayment of its own delivery.
 
-No other party may be able to stop a payer's service. A payer's limit therefore depends on no other payer's losses, and
-a revert does not count, because anyone can cause one by delivering first.
+No third party may be able to use this limit against a payer. The limit therefore depends on no other payer's losses,
+and a revert does not count, because anyone can cause one by delivering first.
 """
 
 from dataclasses import dataclass, field

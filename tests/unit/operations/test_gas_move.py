@@ -31,6 +31,27 @@ def send(monkeypatch: pytest.MonkeyPatch) -> AsyncMock:
     return send
 
 
+async def test_a_resumed_move_ends_a_cover_that_was_revoked_meanwhile(
+    earlier: AsyncMock, send: AsyncMock
+) -> None:
+    payer, revoked = Mock(), Mock()
+    earlier.targets.side_effect = [{}, {revoked: Mock()}]
+    first, _terms = await gas_move._plan_terms(payer, earlier, AsyncMock())
+    await first()
+    send.assert_called_once_with(payer, gas_move.GAS_DEPOSITS, "setTarget", revoked, 0, 0)
+
+
+async def test_a_move_does_not_share_a_safes_transaction_with_earlier_steps(
+    earlier: AsyncMock, send: AsyncMock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gas_move, "send_terms", AsyncMock())
+    calls_before = []
+    monkeypatch.setattr(gas_move, "start_later_part", lambda *_: calls_before.append(send.call_count))
+    await gas_move.move_gas_deposit(AsyncMock(), AsyncMock())
+    assert calls_before == [0]
+    assert send.call_count
+
+
 async def test_an_unreachable_source_chain_moves_no_ether(earlier: AsyncMock, send: AsyncMock) -> None:
     earlier.account.side_effect = [
         GasAccount(per_day=10),
@@ -56,6 +77,7 @@ async def test_a_safe_keeps_a_daily_limit_unless_ordinary_updates_need_it(
     chain = SimpleNamespace(chain_id=1, head=AsyncMock(), balance=AsyncMock(return_value=50 + own_wei))
     await gas_move._move_rest(Mock(chain=chain), earlier, 50)
     moved_wei = 50 + send.call_args.kwargs["value_wei"]
-    assert min(10, moved_wei - reserves_wei) == min(10, 100 - reserves_wei), "as much is available as before"
-    if reserves_wei <= 80:
-        assert own_wei + 100 - moved_wei == max(own_wei, 10)
+    unreserved_wei = max(0, 100 - reserves_wei)
+    margin_wei = own_wei + 100 - moved_wei
+    assert max(0, moved_wei - reserves_wei) >= min(10, unreserved_wei / 2), "ordinary updates stay paid"
+    assert margin_wei == max(own_wei, min(10, own_wei + max(unreserved_wei - 10, unreserved_wei // 2)))
