@@ -154,7 +154,9 @@ def test_a_spent_budget_starts_nothing_and_the_oracle_detects_a_vault_that_forge
     monkeypatch.setattr(Account, "spent_on", lambda *_: 0)
     violations = " ".join(spend_the_budget(monkeypatch).violations)
     assert "after its daily budget was spent" in violations
-    assert "above three times its budget" in violations
+    assert "above three times its budget" not in violations, "the daily bound has a counter of its own"
+    monkeypatch.setattr(Account, "fallen_on", lambda *_: 0)
+    assert "above three times its budget" in " ".join(spend_the_budget(monkeypatch).violations)
 
 
 def return_a_lock_twice(give_back: Any, books: Balances, execution: Any) -> None:

@@ -264,7 +264,9 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         fields["covers"] = "; ".join(fields["covers"]) or "nothing"
         fields["reserves"] = "; ".join(fields["reserves"]) or "none"
     show_record(output, fields)
-    if (earlier_wei := sum(deposit.balance for deposit in earlier)) or not deposits.is_current:
+    if (
+        earlier_wei := sum(earlier_account.balance for earlier_account in earlier)
+    ) or not deposits.is_current:
         print_warning(
             f"An earlier release's contract holds {ETHER.format_amount(earlier_wei)}. `hourglass doctor` names "
             "what it lacks. Its owner should run `hourglass gas move`."

@@ -17,6 +17,7 @@ from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.contracts.builds import Build, released_builds
 from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.workflow.rules import LATEST_RULES
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]
@@ -61,6 +62,8 @@ async def test_forwarders_of_0_8_0_keep_acting_at_their_addresses(
         await serve_a_need(keeper)
         await claims.send("claim(uint256)", 1)
         await claims.until_calls(1)
+        await assert_released(keeper, "GasDeposits", await find_gas_deposit(keeper))
+        assert await find_outdated(keeper) >= {*forwarders, "GasDeposits"}
 
         keeper.edit("workflow.py", "performUpkeep(data)", 'performUpkeep(data + b"v2")')
         payouts.edit("workflow.py", "pay(amount)", "pay(2 * amount)")
@@ -73,19 +76,23 @@ async def test_forwarders_of_0_8_0_keep_acting_at_their_addresses(
         await claims.until_calls(2)
         assert (await keeper.target("Target").read("release"), await claims.read("paid")) == (len(b"v2"), 21)
 
-        (deposits,) = (
-            each["address"] for each in (await keeper.expect())["funds"] if each["kind"] == "gas deposit"
-        )
-        await assert_released(keeper, "GasDeposits", deposits)
-        checks = (await keeper.read_json("doctor contracts"))["checks"]
-        outdated = {check["about"].split()[0] for check in checks if check["verdict"] == "warns"}
-        assert outdated >= {*forwarders, "GasDeposits"}
+        assert await find_gas_deposit(keeper) == str(GAS_DEPOSITS), "publishing has moved the deposit"
+        assert await find_outdated(keeper) >= forwarders.keys()
         for name, project in forwarders.items():
             await assert_released(project, name, forwarder := project.address("Forwarder"))
             assert any(forwarder in note and name in note for note in (await project.expect())["notes"])
 
-        await keeper.do("gas move")
-        await serve_a_need(keeper)
+
+async def find_gas_deposit(project: Project) -> str:
+    (address,) = (
+        fund["address"] for fund in (await project.expect())["funds"] if fund["kind"] == "gas deposit"
+    )
+    return address
+
+
+async def find_outdated(project: Project) -> set[str]:
+    checks = (await project.read_json("doctor contracts"))["checks"]
+    return {check["about"].split()[0] for check in checks if check["verdict"] == "warns"}
 
 
 async def assert_released(project: Project, name: str, address: str) -> None:

@@ -206,11 +206,19 @@ async def test_stalled_subscriber_loses_its_place(monkeypatch: pytest.MonkeyPatc
         served.publish(*range(40), keys=1_000)
         await served.get(f"{NAMED}/events?after={START}")
 
-        async def subscribe() -> Any:
-            response = await served.get(f"{NAMED}/events")
-            return None if response.status == 503 else response
+        latest = 39
 
-        assert await seconds_of(await eventually(subscribe), 1) == [39]
+        async def subscribe() -> Any:
+            nonlocal latest
+            response = await served.get(f"{NAMED}/events")
+            if response.status != 503:
+                return response
+            # The kernel's buffers can grow to tens of megabytes, and a subscriber stalls only once they are full.
+            latest += 1
+            served.publish(latest, keys=1_000)
+            return None
+
+        assert await seconds_of(await eventually(subscribe), 1) == [latest]
 
 
 @pytest.mark.parametrize("count", [300, 2_000])

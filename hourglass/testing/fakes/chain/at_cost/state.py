@@ -40,7 +40,7 @@ class Account:
     running: int = 0
     """The most that the account's running executions can cost in a day."""
     fallen: int = 0
-    """By how much the balance has fallen since the first debit of `debit_day`, apart from deposits and withdrawals."""
+    """The fall of the balance since the first debit of `debit_day`, apart from deposits and withdrawals."""
     debit_day: int = 0
 
     def fallen_on(self, day: int) -> int:
