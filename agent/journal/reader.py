@@ -9,7 +9,8 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from agent.journal.sqlite import MARK_SUFFIX, SCHEMA_VERSION, may_be_outdated, rollback_file_of
+from agent.journal.high_water_mark import MARK_SUFFIX, may_be_outdated, rollback_file_of
+from agent.journal.schema import SCHEMA_VERSION
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime

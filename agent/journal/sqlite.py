@@ -11,7 +11,7 @@ Three mechanisms prevent equivocation (double-signing) after an operational mist
 
 2. High-water mark. A restored backup lacks signatures that were already released. Every commit therefore increments a
    counter in the journal and then in a separate mark file, before any signature is released. A journal that is behind
-   its mark is rejected.
+   its mark is rejected (`agent.journal.high_water_mark`).
 
 3. Watermark. The files cannot reveal that both were restored together or deleted. A running agent therefore writes the
    chain time to the journal every few seconds as a heartbeat. If the journal is new or its heartbeat is old at startup,
@@ -30,101 +30,51 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Any, TypeVar
 
-from agent.journal.deferrals import (
-    CREATE_DEFERRALS,
-    CREATE_DEFERRALS_INDEX,
-    SELECT_DEFERRAL,
-    insert_deferrals,
-    read_deferrals,
-    scope_key,
-)
-from agent.journal.freshness import (
-    CREATE_HEARTBEAT_CLOCK,
-    CREATE_OPERATOR_SETS,
-    SELECT_HEARTBEAT_CLOCK,
-    plan_set_watermarks,
-    replace_heartbeat_clock,
+from agent.journal.deferrals import SELECT_DEFERRAL, insert_deferrals, read_deferrals, scope_key
+from agent.journal.freshness import SELECT_HEARTBEAT_CLOCK, plan_set_watermarks, replace_heartbeat_clock
+from agent.journal.high_water_mark import (
+    CLOSED,
+    MARK_SUFFIX,
+    may_be_outdated,
+    rollback_file_of,
+    write_high_water_mark,
 )
 from agent.journal.local_time import LocalTime
 from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
-from agent.journal.pruning import (
-    CREATE_CHECKPOINTS,
-    CREATE_PRUNED_ATTEMPTS,
-    LATEST_TICK,
-    Change,
-    plan_pruning,
-    prune_old_ticks,
+from agent.journal.pruning import LATEST_TICK, Change, plan_pruning, prune_old_ticks
+from agent.journal.rows import (
+    ATTESTATION_VALUES,
+    OBSERVATION_VALUES,
+    attestation_row,
+    entry_from_row,
+    observation_from_row,
+    observation_row,
+    pruned_attempt_from_row,
+    require_blob,
+    slot_from_row,
+    slot_key,
 )
+from agent.journal.schema import SLOT_COLUMNS, prepare_schema, sqlite_version_hint
 from agent.journal.slot_filter import SlotFilter
-from hourglass.certificate.digests import SignedObservation
-from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
+from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.runtime.disk_sync import SQLITE_PRAGMAS, sync_data
-from hourglass.workflow.identifiers import (
-    Address,
-    Attempt,
-    ChainId,
-    ChainTime,
-    Digest,
-    ExecutionId,
-    InputsHash,
-    OperatorSetId,
-    PhaseIndex,
-    ReferenceTimestamp,
-    Round,
-    Tick,
-)
+from hourglass.runtime.disk_sync import SQLITE_PRAGMAS
+from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId
 from messages.types import Attestation, Observation
 
 T = TypeVar("T")
-SCHEMA_VERSION = 2
-MARK_SUFFIX = ".mark"
-OPEN = "\n"
-"""The suffix that follows the commit counter in the `.mark` file while the journal is open. It is whitespace, so that
-earlier releases can still parse the counter.
-"""
-CLOSED = " "
-"""The suffix once the journal is closed. It is whitespace for the same reason."""
 LOCK_TIMEOUT_S = 1.0
 """How long to wait for the database lock. A read-only inspection (`agent.journal.reader`) releases the lock quickly,
 whereas another running agent never releases it.
 """
 READ_BATCH_SIZE = 100
 """Rows fetched per batch. A phase result has up to 16 KiB, and a task result up to 128 KiB."""
-SLOT_COLUMNS = "chain_id, state_machine, execution_id, phase_index, attempt, tick"
-STRICT_SINCE = (3, 37)
-"""The first SQLite version that supports STRICT tables. RHEL 9 ships 3.34."""
-SCHEMA = f"""
-CREATE TABLE attestations (
-    chain_id TEXT NOT NULL, state_machine BLOB NOT NULL, execution_id BLOB NOT NULL,
-    phase_index INTEGER NOT NULL, attempt INTEGER NOT NULL, tick INTEGER NOT NULL, round INTEGER NOT NULL,
-    digest BLOB NOT NULL, avs BLOB NOT NULL, set_number INTEGER NOT NULL, operator BLOB NOT NULL,
-    inputs_hash BLOB NOT NULL, reference_timestamp INTEGER NOT NULL, result BLOB NOT NULL, signature BLOB NOT NULL,
-    UNIQUE ({SLOT_COLUMNS}, round)
-) STRICT;
-CREATE TABLE observations (
-    chain_id TEXT NOT NULL, state_machine BLOB NOT NULL, execution_id BLOB NOT NULL,
-    phase_index INTEGER NOT NULL, attempt INTEGER NOT NULL, tick INTEGER NOT NULL,
-    avs BLOB NOT NULL, set_number INTEGER NOT NULL, operator BLOB NOT NULL,
-    inputs_hash BLOB NOT NULL, value BLOB NOT NULL, signature BLOB NOT NULL,
-    UNIQUE ({SLOT_COLUMNS})
-) STRICT;
-CREATE TABLE generation (commits INTEGER NOT NULL) STRICT;
-INSERT INTO generation VALUES (0);
-"""
-ATTESTATION_VALUES = f"attestations VALUES ({', '.join('?' * 15)})"
-OBSERVATION_VALUES = f"observations VALUES ({', '.join('?' * 12)})"
 SLOTS = """
 SELECT execution_id, phase_index, tick FROM attestations
 UNION ALL SELECT execution_id, phase_index, tick FROM observations
 """
 _filter_key = attrgetter("execution_id", "phase_index", "tick")
-TIMES = """
-CREATE TABLE times (alive INTEGER, watermark INTEGER NOT NULL) STRICT;
-INSERT INTO times VALUES (NULL, 0);
-"""
-"""The table that stores the heartbeat and the watermark, added in schema 2."""
 
 
 @dataclass(slots=True, eq=False)
@@ -193,7 +143,7 @@ class Journal:
                     path, timeout=LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
                 )
                 _lock_journal(connection)
-                generation = _prepare_schema(connection)
+                generation = prepare_schema(connection)
                 mark_text = os.pread(mark, 32, 0).decode("ascii")
                 marked = int(mark_text or "0")
                 if generation and may_be_outdated(mark_text, has_rollback_file):
@@ -213,7 +163,7 @@ class Journal:
                 connection.execute("UPDATE generation SET commits = commits + 1")
                 generation += 1
                 # A crash right after a commit leaves the mark behind. Update it before any signature is resent.
-                _write_high_water_mark(mark, generation)
+                write_high_water_mark(mark, generation)
                 has_pruned = connection.execute("SELECT 1 FROM past LIMIT 1").fetchone() is not None
             opened = cls(path, connection, mark, generation, alive, watermark, lock, generation)
             opened._may_have_pruned = has_pruned
@@ -231,7 +181,7 @@ class Journal:
             with lock:
                 if opened is not None:
                     with suppress(OSError):
-                        _write_high_water_mark(opened._mark, opened._generation, CLOSED)
+                        write_high_water_mark(opened._mark, opened._generation, CLOSED)
                 if connection is not None:
                     connection.close()
                 if mark is not None:
@@ -267,7 +217,7 @@ class Journal:
         )
         if row is not None:
             detail = (
-                f"{self.path} holds signatures of {Address(_require_blob(row[0]))}, so it is not the journal of "
+                f"{self.path} holds signatures of {Address(require_blob(row[0]))}, so it is not the journal of "
                 f"{operator}."
             )
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
@@ -284,9 +234,9 @@ class Journal:
             self._sync_high_water_mark()
             rows = self._connection.execute(
                 f"SELECT * FROM attestations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?) ORDER BY round",
-                _slot_key(slot),
+                slot_key(slot),
             ).fetchall()
-        return tuple(_entry_from_row(slot, row).attestation for row in rows)
+        return tuple(entry_from_row(slot, row).attestation for row in rows)
 
     def observation(self, slot: ObservationSlot) -> Observation | None:
         """Return the observation for this slot, or None."""
@@ -317,7 +267,7 @@ class Journal:
         return self._fetch_first_row(query, attempt) is not None
 
     def _latest_tick(self, slot: ObservationSlot | Slot) -> int:
-        (latest,) = self._fetch_first_row(LATEST_TICK, _slot_key(slot)[:-1] * 2)
+        (latest,) = self._fetch_first_row(LATEST_TICK, slot_key(slot)[:-1] * 2)
         return int(latest)
 
     def size(self) -> tuple[int, int]:
@@ -329,9 +279,9 @@ class Journal:
     def iter_contents(self) -> tuple[Iterator[JournalEntry], Iterator[Observation], Iterator[PrunedAttempt]]:
         """Return lazy iterators over all attestations, observations and pruned attempts, in insertion order."""
         return (
-            self._iter_table("attestations", lambda row: _entry_from_row(_slot_from_row(row), row)),
-            self._iter_table("observations", lambda row: _observation_from_row(_slot_from_row(row), row)),
-            self._iter_table("past", _pruned_attempt_from_row),
+            self._iter_table("attestations", lambda row: entry_from_row(slot_from_row(row), row)),
+            self._iter_table("observations", lambda row: observation_from_row(slot_from_row(row), row)),
+            self._iter_table("past", pruned_attempt_from_row),
         )
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
@@ -365,7 +315,7 @@ class Journal:
                 if existing is None:
                     new.append(queued.entry)
         if new:
-            keys = [_slot_key(entry.attestation.slot) for entry in new if entry.attestation.slot.tick]
+            keys = [slot_key(entry.attestation.slot) for entry in new if entry.attestation.slot.tick]
             pruning = [prune_old_ticks("attestations", keys)] if keys else []
             self._write((f"INSERT INTO {ATTESTATION_VALUES}", self._attestation_rows(new)), *pruning)
         for queued in waiting:
@@ -382,7 +332,7 @@ class Journal:
                 return existing
             self._write(
                 (f"INSERT INTO {OBSERVATION_VALUES}", self._observation_rows([observation])),
-                prune_old_ticks("observations", [_slot_key(observation.slot)]),
+                prune_old_ticks("observations", [slot_key(observation.slot)]),
             )
             return observation
 
@@ -470,12 +420,12 @@ class Journal:
         """
         for entry in entries:
             self._slots.add([_filter_key(entry.attestation.slot)])
-            yield _attestation_row(entry.digest, entry.attestation)
+            yield attestation_row(entry.digest, entry.attestation)
 
     def _observation_rows(self, observations: Iterable[Observation]) -> Iterator[tuple[object, ...]]:
         for observation in observations:
             self._slots.add([_filter_key(observation.slot)])
-            yield _observation_row(observation)
+            yield observation_row(observation)
 
     def _iter_table(self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
         with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error):
@@ -553,7 +503,7 @@ class Journal:
         This runs before any signature is returned, because an earlier write to the file may have failed.
         """
         if self._marked_generation < self._generation:
-            _write_high_water_mark(self._mark, self._generation)
+            write_high_water_mark(self._mark, self._generation)
             self._marked_generation = self._generation
 
     def _read_entry(self, slot: Slot) -> JournalEntry | None:
@@ -561,41 +511,22 @@ class Journal:
             return None
         row = self._connection.execute(
             f"SELECT * FROM attestations WHERE ({SLOT_COLUMNS}, round) = (?, ?, ?, ?, ?, ?, ?)",
-            (*_slot_key(slot), slot.round),
+            (*slot_key(slot), slot.round),
         ).fetchone()
-        return None if row is None else _entry_from_row(slot.observation_slot, row)
+        return None if row is None else entry_from_row(slot.observation_slot, row)
 
     def _read_observation(self, slot: ObservationSlot) -> Observation | None:
         if not self.may_contain(slot):
             return None
         row = self._connection.execute(
-            f"SELECT * FROM observations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?)", _slot_key(slot)
+            f"SELECT * FROM observations WHERE ({SLOT_COLUMNS}) = (?, ?, ?, ?, ?, ?)", slot_key(slot)
         ).fetchone()
-        return None if row is None else _observation_from_row(slot, row)
+        return None if row is None else observation_from_row(slot, row)
 
 
 def _replace_operator_sets(watermarks: Mapping[OperatorSetId, ChainTime]) -> tuple[Change, Change]:
     rows = [(bytes(avs), number, since) for (avs, number), since in watermarks.items()]
     return ("DELETE FROM operator_sets", [()]), ("INSERT INTO operator_sets VALUES (?, ?, ?)", rows)
-
-
-def _write_high_water_mark(mark: int, generation: int, state: str = OPEN) -> None:
-    os.pwrite(mark, f"{generation}{state}".encode("ascii"), 0)
-    sync_data(mark)
-
-
-def rollback_file_of(path: Path) -> Path:
-    """Return the path of SQLite's rollback file, which is needed to undo an interrupted write."""
-    return Path(f"{path.resolve()}-journal")
-
-
-def may_be_outdated(marked: str, has_rollback_file: bool) -> bool:
-    """Return True if the journal may lack signatures of any age.
-
-    This is true in two cases. The `.mark` file is missing, so the journal could be any old copy. Or the journal was
-    moved after a crash without SQLite's rollback file, so it may contain a partial write.
-    """
-    return not int(marked or "0") or (marked.endswith(OPEN) and not has_rollback_file)
 
 
 def _lock_journal(connection: sqlite3.Connection) -> None:
@@ -608,119 +539,6 @@ def _lock_journal(connection: sqlite3.Connection) -> None:
     connection.execute("COMMIT")
 
 
-def _prepare_schema(connection: sqlite3.Connection) -> int:
-    """Create, migrate or validate the schema, and return the commit counter."""
-    (version,) = connection.execute("PRAGMA user_version").fetchone()
-    if version == 0 and connection.execute("SELECT 1 FROM sqlite_master").fetchone() is not None:
-        raise ValueError("the file is another program's database, not a journal")
-    if version in (0, 1):
-        tables = strip_strict_if_unsupported(SCHEMA + TIMES if version == 0 else TIMES)
-        connection.executescript(f"BEGIN; {tables} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
-    elif version != SCHEMA_VERSION:
-        raise ValueError(f"the journal has schema {version}, but this release reads schema {SCHEMA_VERSION}")
-    connection.execute(strip_strict_if_unsupported(CREATE_CHECKPOINTS))
-    connection.execute(strip_strict_if_unsupported(CREATE_PRUNED_ATTEMPTS))
-    connection.execute(strip_strict_if_unsupported(CREATE_OPERATOR_SETS))
-    connection.execute(strip_strict_if_unsupported(CREATE_DEFERRALS))
-    connection.execute(CREATE_DEFERRALS_INDEX)
-    connection.execute(strip_strict_if_unsupported(CREATE_HEARTBEAT_CLOCK))
-    (healthy,) = connection.execute("PRAGMA quick_check(1)").fetchone()
-    if healthy != "ok":
-        raise ValueError(f"the journal is damaged: {healthy}")
-    (generation,) = connection.execute("SELECT commits FROM generation").fetchone()
-    return int(generation)
-
-
-def _slot_key(slot: ObservationSlot | Slot) -> tuple[object, ...]:
-    # Store the chain ID as text, because it can exceed SQLite's integer range.
-    return (
-        str(slot.chain_id),
-        bytes(slot.state_machine),
-        slot.execution_id,
-        slot.phase_index,
-        slot.attempt,
-        slot.tick,
-    )
-
-
-def _attestation_row(digest: Digest, attestation: Attestation) -> tuple[object, ...]:
-    return (
-        *_slot_key(attestation.slot),
-        attestation.slot.round,
-        digest,
-        bytes(attestation.operator_set.avs),
-        attestation.operator_set.number,
-        bytes(attestation.operator),
-        attestation.inputs_hash,
-        attestation.reference_timestamp,
-        attestation.result,
-        attestation.signature,
-    )
-
-
-def _observation_row(observation: Observation) -> tuple[object, ...]:
-    signed = observation.observation
-    return (
-        *_slot_key(observation.slot),
-        bytes(observation.operator_set.avs),
-        observation.operator_set.number,
-        bytes(signed.operator),
-        observation.inputs_hash,
-        signed.value,
-        signed.signature,
-    )
-
-
-def _entry_from_row(slot: ObservationSlot, row: tuple[object, ...]) -> JournalEntry:
-    round, digest, avs, number, operator, inputs, timestamp, result, signature = row[6:]
-    attestation = Attestation(
-        slot.in_round(Round(int(str(round)))),
-        OperatorSetId(Address(_require_blob(avs)), int(str(number))),
-        Address(_require_blob(operator)),
-        InputsHash(_require_blob(inputs)),
-        ReferenceTimestamp(int(str(timestamp))),
-        _require_blob(result),
-        _require_blob(signature),
-    )
-    return JournalEntry(Digest(_require_blob(digest)), attestation)
-
-
-def _observation_from_row(slot: ObservationSlot, row: tuple[object, ...]) -> Observation:
-    avs, number, operator, inputs, value, signature = row[6:]
-    return Observation(
-        slot,
-        OperatorSetId(Address(_require_blob(avs)), int(str(number))),
-        InputsHash(_require_blob(inputs)),
-        SignedObservation(Address(_require_blob(operator)), _require_blob(value), _require_blob(signature)),
-    )
-
-
-def _pruned_attempt_from_row(row: tuple[object, ...]) -> PrunedAttempt:
-    execution, phase, attempt = row
-    return ExecutionId(_require_blob(execution)), PhaseIndex(int(str(phase))), Attempt(int(str(attempt)))
-
-
-def _slot_from_row(row: tuple[object, ...]) -> ObservationSlot:
-    """Decode a row's slot. The slot kind is not stored, and is derived from the attempt number."""
-    chain_id, machine, execution, phase, attempt, tick = row[:6]
-    number = int(str(attempt))
-    return ObservationSlot(
-        ChainId(int(str(chain_id))),
-        Address(_require_blob(machine)),
-        ExecutionId(_require_blob(execution)),
-        PhaseIndex(int(str(phase))),
-        Attempt(number),
-        Tick(int(str(tick))),
-        ContractKind.from_attempt(number),
-    )
-
-
-def _require_blob(value: object) -> bytes:
-    if not isinstance(value, bytes):
-        raise sqlite3.DatabaseError("a BLOB column of the journal holds a value that is not bytes")
-    return value
-
-
 @contextmanager
 def _translate_storage_errors(path: Path, *errors: type[Exception]) -> Iterator[None]:
     try:
@@ -729,21 +547,3 @@ def _translate_storage_errors(path: Path, *errors: type[Exception]) -> Iterator[
         raise SignerError(
             Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.{sqlite_version_hint(error)}"
         ) from error
-
-
-def strip_strict_if_unsupported(schema: str, release: tuple[int, ...] = sqlite3.sqlite_version_info) -> str:
-    """Remove the STRICT keyword from the schema if this SQLite version does not support it."""
-    return schema if release >= STRICT_SINCE else schema.replace(") STRICT;", ");")
-
-
-def sqlite_version_hint(error: Exception) -> str:
-    """Return a hint for the user if the error is caused by an SQLite version too old for STRICT tables.
-
-    Without the hint, the error looks like database corruption.
-    """
-    if 'near "STRICT"' not in str(error):
-        return ""
-    return (
-        f" The journal was created with SQLite 3.37 or later, but this host has {sqlite3.sqlite_version}: migrate "
-        "it with `hourglass journal export` and `import`."
-    )

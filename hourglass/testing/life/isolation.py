@@ -32,7 +32,7 @@ def isolated(clock: Callable[[], float], cache: Path, seed: int, hear: LogListen
         "hourglass.testing.direct_performer.traceback": SimpleNamespace(print_exception=lambda _error: None),
         # No disk loses its power here, and flushing the journals would take half of a life's time.
         "agent.journal.sqlite.SQLITE_PRAGMAS": ("PRAGMA synchronous = OFF",),
-        "agent.journal.sqlite.sync_data": lambda _descriptor: None,
+        "agent.journal.high_water_mark.sync_data": lambda _descriptor: None,
     }
     with ExitStack() as stack:
         for target, value in replacements.items():

@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from support import samples
 
-from agent.journal import sqlite as journal
-from agent.journal.sqlite import Journal, sqlite_version_hint, strip_strict_if_unsupported
+from agent.journal import schema
+from agent.journal.schema import sqlite_version_hint, strip_strict_if_unsupported
+from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 
 
@@ -23,7 +24,7 @@ def test_a_journal_without_strict_tables_remembers_what_was_signed(
 
     with monkeypatch.context() as patched:
         patched.setattr(
-            journal, "strip_strict_if_unsupported", partial(strip_strict_if_unsupported, release=(3, 34, 0))
+            schema, "strip_strict_if_unsupported", partial(strip_strict_if_unsupported, release=(3, 34, 0))
         )
         first = signed()
     with sqlite3.connect(path) as reader:

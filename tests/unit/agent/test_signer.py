@@ -350,7 +350,7 @@ def test_a_mark_that_could_not_be_raised_is_before_the_signature_is_said(
     with Journal.open(path) as journal:
         signer, before = signer_on(journal), mark.read_text()
         with monkeypatch.context() as disk:
-            disk.setattr("agent.journal.sqlite._write_high_water_mark", no_room)
+            disk.setattr("agent.journal.sqlite.write_high_water_mark", no_room)
             for _ in range(2):
                 with pytest.raises(SignerError, match="no space"):
                     attest(signer, b"result")

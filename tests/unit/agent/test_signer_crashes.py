@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from support import samples
 
-import agent.journal.sqlite
+from agent.journal import high_water_mark
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
 from agent.signer.signer import OperatorKeys, Signer
@@ -82,8 +82,8 @@ class Operating(RuleBasedStateMachine):
         self.released: dict[tuple[int, int], tuple[bytes, bytes]] = {}
         self.copies: list[tuple[ChainTime, Path]] = []
         self.machine = Machine(self._fresh(), names=self.names)
-        self._pwrite, self._fdatasync = os.pwrite, agent.journal.sqlite.sync_data
-        self._journals_os = patch.multiple(agent.journal.sqlite, os=self, sync_data=self.fdatasync)
+        self._pwrite, self._fdatasync = os.pwrite, high_water_mark.sync_data
+        self._journals_os = patch.multiple(high_water_mark, os=self, sync_data=self.fdatasync)
         self._journals_os.start()
         self._start()
 

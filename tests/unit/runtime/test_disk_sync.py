@@ -10,7 +10,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from agent.journal.sqlite import MARK_SUFFIX, Journal
+from agent.journal.high_water_mark import MARK_SUFFIX
+from agent.journal.sqlite import Journal
 from agent.releases.folder import write_durably
 from hourglass.cli.common.key_files import write_private_file
 from hourglass.releases.staging import staged
