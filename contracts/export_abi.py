@@ -133,10 +133,10 @@ class NoForgeError(RuntimeError):
 
 def forge() -> Path:
     """Return the path of the forge binary that npm installed. Raises NoForgeError if there is none."""
-    found = sorted(CONTRACTS.glob("node_modules/@foundry-rs/forge-*/bin/forge*"))
-    if not found:
+    binaries = sorted(CONTRACTS.glob("node_modules/@foundry-rs/forge-*/bin/forge*"))
+    if not binaries:
         raise NoForgeError("forge was not found: run `npm ci` in contracts/.")
-    return found[0]
+    return binaries[0]
 
 
 def compile_contracts(process_group: int | None = None) -> None:

@@ -75,8 +75,12 @@ def catalogue(artifacts: Mapping[str, Mapping[str, Any]]) -> str:
     errors = _by_selector(_entries(packaged, "error"))
     names = {entry["name"] for entry in _entries(artifacts.values(), "function")}
     sections: dict[str, Mapping[str, object]] = {
-        "functions": {selector: _merge(found) for selector, found in _by_selector(functions).items()},
-        "errors": {selector: canonical_signature(found[0]) for selector, found in errors.items()},
+        "functions": {
+            selector: _merge(declarations) for selector, declarations in _by_selector(functions).items()
+        },
+        "errors": {
+            selector: canonical_signature(declarations[0]) for selector, declarations in errors.items()
+        },
         "roles": {
             "0x" + keccak(name.encode()).hex(): name
             for name in sorted(names - {"DEFAULT_ADMIN_ROLE"})

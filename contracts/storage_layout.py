@@ -76,10 +76,10 @@ def differences(old: Layout, new: Layout) -> Iterator[str]:
 
 
 def _moved(name: str, old: Struct, new: Struct) -> Iterator[str]:
-    found = {member.label: member for member in new.members}
+    new_members = {member.label: member for member in new.members}
     for member in old.members:
-        label = member.label if member.label in found else RENAMED.get((name, member.label), "")
-        now = found.get(label)
+        label = member.label if member.label in new_members else RENAMED.get((name, member.label), "")
+        now = new_members.get(label)
         if now is None:
             yield f"{name}.{member.label} is gone"
         elif (now.slot, now.offset) != (member.slot, member.offset):

@@ -112,13 +112,13 @@ def _recent_alarms(history: History, current: ExecutionState, index: PhaseIndex)
         if index not in results:
             continue  # cancelled or failed while it was watching
         try:
-            found = decode_found(results[index])
+            alarm = decode_found(results[index])
         except ValueError:
             return  # an earlier version had another phase in this place
-        if not found:
+        if not alarm:
             return
-        subjects = {number: _subject(result) for number, result in (results | {index: found.value}).items()}
-        yield _PastAlarm(found.time, found.value, (other.workflow_id, subjects), found.count == 1)
+        subjects = {number: _subject(result) for number, result in (results | {index: alarm.value}).items()}
+        yield _PastAlarm(alarm.time, alarm.value, (other.workflow_id, subjects), alarm.count == 1)
         if other.workflow_id != current.workflow_id:
             return
 

@@ -268,7 +268,7 @@ class Pages:
         *_, rows = await LoopThrottle().collect(
             summarize_operators(self.data.node.closed_attempts(), evidence, self.names)
         )
-        found = [
+        evidence_rows = [
             {
                 "operator": self.names.display_name(equivocation["operator"]),
                 "execution": equivocation["slot"]["execution"],
@@ -280,7 +280,7 @@ class Pages:
             }
             for equivocation in evidence
         ]
-        return await self._render("operators.html", "operators", operators=rows, evidence=found)
+        return await self._render("operators.html", "operators", operators=rows, evidence=evidence_rows)
 
     async def _render(
         self, template: str | Path, here: str, standalone: bool = False, **values: Any

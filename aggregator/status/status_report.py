@@ -184,10 +184,12 @@ class NodeReport:
             collector = session.latest_collector
             if slot.execution_id in executions and collector is not None and session.terms.awaits_condition:
                 signers = session.signers()
-                missing = (each for each in session.terms.table.members if each not in signers)
-                reasons = [collector.operator_problem_reason(each) or Reason.NO_ANSWER for each in missing]
+                missing = (operator for operator in session.terms.table.members if operator not in signers)
+                reasons = [
+                    collector.operator_problem_reason(operator) or Reason.NO_ANSWER for operator in missing
+                ]
                 reasons += [Reason.NOT_MINED] * (len(session.terms.table.members) - len(reasons))
-                codes = sorted(each.code for each in reasons)
+                codes = sorted(reason.code for reason in reasons)
                 codes_by_execution.setdefault(slot.execution_id, {})[slot.phase_index] = codes
         return codes_by_execution
 

@@ -174,11 +174,11 @@ class TableOutlook:
         """Return what rejects a set's latest table, or else what stops first if no table is expected in time."""
         forecasts = sorted(
             (
-                found
-                for found in self._forecasts[operator_set]
-                if (found.verdict.fault is TableFault.TOO_LITTLE_STAKE) == lacks_stake
+                forecast
+                for forecast in self._forecasts[operator_set]
+                if (forecast.verdict.fault is TableFault.TOO_LITTLE_STAKE) == lacks_stake
             ),
-            key=lambda found: found.stops_at or float("inf"),
+            key=lambda forecast: forecast.stops_at or float("inf"),
         )
         for subject, chain_id, facts, verdict, _ in forecasts:
             if not verdict.is_accepted:

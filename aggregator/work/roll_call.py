@@ -91,7 +91,8 @@ class RollCall:
     async def probe(self, held: Iterable[tuple[AttemptContext, float]]) -> None:
         """Send the probes that are due, given each held attempt and the time since which answers count for it."""
         latest = {
-            terms.operator_set: (terms, since) for terms, since in sorted(held, key=lambda each: each[1])
+            terms.operator_set: (terms, since)
+            for terms, since in sorted(held, key=lambda attempt: attempt[1])
         }
         self._rolls = {
             operator_set: self._rolls.get(operator_set) or _Roll(terms.table)

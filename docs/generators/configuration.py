@@ -168,8 +168,8 @@ options and their values, operators, and recent executions on the current networ
 def commands() -> str:
     """Render docs/reference/commands.md from each command's `--help` text."""
     root: Any = typer.main.get_command(app)
-    found = [(path, command, _options(command)) for path, command in _walk(root, "hourglass")]
-    used = Counter(row for _, _, rows in found for row in rows)
+    entries = [(path, command, _options(command)) for path, command in _walk(root, "hourglass")]
+    used = Counter(row for _, _, rows in entries for row in rows)
     common = [row for row, times in used.items() if times >= COMMON_OPTION_THRESHOLD]
     lines = [
         NOTE + "# Commands\n",
@@ -178,7 +178,7 @@ def commands() -> str:
         "The following options are common to many commands:\n",
         *table(("Option", "Description"), common),
     ]
-    for path, command, rows in found:
+    for path, command, rows in entries:
         lines += [f"## `{path}`\n", (command.help or "").strip() + "\n"]
         if own := [row for row in rows if row not in common]:
             lines += table(("Option", "Description"), own)

@@ -257,12 +257,12 @@ def open_zeppelin() -> Iterator[CustomError]:
 
 def notices_by_selector() -> str:
     """Return the JSON file from which commands explain an error. Contracts can share a selector, but not its notice."""
-    found: dict[str, dict[str, None]] = defaultdict(dict)
+    texts_by_selector: dict[str, dict[str, None]] = defaultdict(dict)
     for error in documented():
-        found[error.selector][error.notice] = None
+        texts_by_selector[error.selector][error.notice] = None
     joined = {
         selector: ("Depending on the contract: " if len(texts) > 1 else "") + " Or: ".join(texts)
-        for selector, texts in sorted(found.items())
+        for selector, texts in sorted(texts_by_selector.items())
     }
     return json.dumps(joined, indent=1, ensure_ascii=False) + "\n"
 
@@ -314,7 +314,7 @@ def _meaning(error: CustomError) -> str:
 
 def python_rules() -> dict[str, list[str]]:
     """Map each contract error that Python validation uses as a `rule` to the files that use it."""
-    found: dict[str, set[str]] = defaultdict(set)
+    files_by_rule: dict[str, set[str]] = defaultdict(set)
     for path in sorted(PYTHON_RULES.rglob("*.py")):
         source = path.read_text("utf-8")
         if "DefinitionError" not in source and "TriggerError" not in source:
@@ -322,5 +322,5 @@ def python_rules() -> dict[str, list[str]]:
         calls = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call))
         for argument in (argument for call in calls for argument in call.args):
             if isinstance(argument, ast.Constant) and RULE.fullmatch(str(argument.value)):
-                found[str(argument.value)].add(path.relative_to(ROOT).as_posix())
-    return {rule: sorted(files) for rule, files in found.items()}
+                files_by_rule[str(argument.value)].add(path.relative_to(ROOT).as_posix())
+    return {rule: sorted(files) for rule, files in files_by_rule.items()}

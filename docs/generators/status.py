@@ -19,8 +19,12 @@ def schema(node: str) -> Callable[[], str]:
     """Return a function that generates docs/reference/schemas/NODE-status.json."""
 
     def write() -> str:
-        found = TypeAdapter(RESPONSE_TYPES[node]).json_schema(schema_generator=_DocstringSchemaGenerator)
-        return json.dumps({"$schema": _DocstringSchemaGenerator.schema_dialect, **found}, indent=2) + "\n"
+        json_schema = TypeAdapter(RESPONSE_TYPES[node]).json_schema(
+            schema_generator=_DocstringSchemaGenerator
+        )
+        return (
+            json.dumps({"$schema": _DocstringSchemaGenerator.schema_dialect, **json_schema}, indent=2) + "\n"
+        )
 
     return write
 

@@ -174,13 +174,13 @@ class NatsStreams:
             detail = f"The stream {spec.name} does not exist yet. An aggregator creates it."
             raise BusError(Reason.BUS_UNREACHABLE, detail) from None
 
-    async def _update(self, jetstream: JetStreamContext, spec: StreamSpec, found: StreamInfo) -> None:
-        wanted = self.replicas or (REPLICAS if _is_in_cluster(found) else 1)
+    async def _update(self, jetstream: JetStreamContext, spec: StreamSpec, existing: StreamInfo) -> None:
+        wanted = self.replicas or (REPLICAS if _is_in_cluster(existing) else 1)
         # Never lower the replica count: two nodes with different settings would keep overwriting each other.
-        config = _build_stream_config(spec, max(wanted, found.config.num_replicas or 1))
-        config = config.evolve(storage=found.config.storage, allow_msg_ttl=found.config.allow_msg_ttl)
-        if not _config_differs(found.config, config):
-            await self._allow_ttls(jetstream, found.config)
+        config = _build_stream_config(spec, max(wanted, existing.config.num_replicas or 1))
+        config = config.evolve(storage=existing.config.storage, allow_msg_ttl=existing.config.allow_msg_ttl)
+        if not _config_differs(existing.config, config):
+            await self._allow_ttls(jetstream, existing.config)
             return
         try:
             if await self._apply_if_permitted(
@@ -188,8 +188,8 @@ class NatsStreams:
             ):
                 await self._allow_ttls(jetstream, config)
         except nats.js.errors.APIError as error:
-            same_size = config.evolve(max_bytes=found.config.max_bytes)
-            if error.err_code == INSUFFICIENT_DISK and _config_differs(found.config, same_size):
+            same_size = config.evolve(max_bytes=existing.config.max_bytes)
+            if error.err_code == INSUFFICIENT_DISK and _config_differs(existing.config, same_size):
                 await self._apply_if_permitted(
                     stream_update_subject(spec.name), jetstream.update_stream, same_size
                 )
@@ -279,8 +279,8 @@ def _build_stream_config(spec: StreamSpec, replicas: int) -> StreamConfig:
     )
 
 
-def _config_differs(found: StreamConfig, wanted: StreamConfig) -> bool:
-    return any(getattr(found, name) != getattr(wanted, name) for name in COMPARED_SETTINGS)
+def _config_differs(existing: StreamConfig, wanted: StreamConfig) -> bool:
+    return any(getattr(existing, name) != getattr(wanted, name) for name in COMPARED_SETTINGS)
 
 
 def _is_in_cluster(info: StreamInfo) -> bool:

@@ -161,7 +161,7 @@ async def deploy_local(
     # The admin acts as the timelock, and is no contract.
     own = {table, ecdsa_table, registrar, judge, *addresses.values()} - {admin.address}
     await asyncio.gather(
-        *(chain.request("anvil_setStorageAt", str(each), NETWORK_SLOT, mark) for each in own)
+        *(chain.request("anvil_setStorageAt", str(address), NETWORK_SLOT, mark) for address in own)
     )
     return Deployment(
         addresses["state_machine"],

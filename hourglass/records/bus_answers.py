@@ -121,12 +121,12 @@ def signed_results(
 def first_observations(attempt: PhaseAttempt, messages: Record) -> dict[Address, Observation]:
     """Return each table member's first validly signed observation."""
     table = attempt.table
-    found: dict[Address, Observation] = {}
+    by_operator: dict[Address, Observation] = {}
     observations = [message for message in messages if isinstance(message, Observation)]
     for message in sorted(
         observations, key=lambda message: (messages[message], message.observation.signature)
     ):
-        if message.operator in found or message.operator_set != table.operator_set:
+        if message.operator in by_operator or message.operator_set != table.operator_set:
             continue
         if len(message.observation.value) > observation_limit(attempt.phase, len(table.operators)):
             continue
@@ -134,8 +134,8 @@ def first_observations(attempt: PhaseAttempt, messages: Record) -> dict[Address,
         if set_key is not None and authenticate_observation(
             message.observation, message.slot, message.operator_set, message.inputs_hash, set_key
         ):
-            found[message.operator] = message
-    return found
+            by_operator[message.operator] = message
+    return by_operator
 
 
 @dataclass(frozen=True, slots=True)

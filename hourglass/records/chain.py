@@ -116,9 +116,9 @@ def find_timed_out_attempts(
     ]
 
 
-async def latest_attempts(log: EventLog, found: Sequence[LoggedAttempt], limit: int) -> list[PhaseAttempt]:
+async def latest_attempts(log: EventLog, attempts: Sequence[LoggedAttempt], limit: int) -> list[PhaseAttempt]:
     """Build the last `limit` of the given attempts, latest first. Raises ChainError."""
-    return [await read_attempt(log, events) for events in reversed(found[-limit:])]
+    return [await read_attempt(log, events) for events in reversed(attempts[-limit:])]
 
 
 async def read_phase_attempts(
@@ -196,8 +196,8 @@ class EndedAttemptReader:
         head = await mailbox.head()
         first = await mailbox.start_block()
         events: list[LoggedTaskEvent] = []
-        async for _, found in read_in_ranges(mailbox.events, first, head.number):
-            events += found
+        async for _, batch in read_in_ranges(mailbox.events, first, head.number):
+            events += batch
         answers = {
             logged.event.task_hash: (logged.block, logged.event)
             for logged in events

@@ -118,7 +118,7 @@ async def _was_operator_assigned(log: EventLog, entry: ListedExecution, operator
 
 
 def next_page(
-    found: Sequence[ListedExecution], log: EventLog, position: ReadPosition | None, limit: int
+    executions: Sequence[ListedExecution], log: EventLog, position: ReadPosition | None, limit: int
 ) -> tuple[list[ListedExecution], ReadPosition]:
     """Return the next page of up to `limit` executions, and the cursor position after that page.
 
@@ -126,12 +126,12 @@ def next_page(
     `position`, the page holds the executions that changed after that position, oldest change first. Executions that do
     not fit appear on the next page.
     """
-    shown = list(found[:limit])
+    shown = list(executions[:limit])
     remaining = list[ListedExecution]()
     if position is not None:
         changed = [
             entry
-            for entry in found
+            for entry in executions
             if entry.last_changed_block >= position.block and entry.events_hash not in position.keys
         ]
         changed.sort(key=lambda entry: entry.last_changed_block)
@@ -141,7 +141,7 @@ def next_page(
     remaining_ids = {entry.execution.execution_id for entry in remaining}
     consumed = (
         entry
-        for entry in found
+        for entry in executions
         if entry.last_changed_block >= first and entry.execution.execution_id not in remaining_ids
     )
     return shown, ReadPosition(first, keys=frozenset(entry.events_hash for entry in consumed))

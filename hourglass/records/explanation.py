@@ -71,12 +71,12 @@ async def explain_execution(
     )
     definition = workflow.definition
     gates = [
-        Gate(execution, definition, PhaseIndex(each), delivered_at or {}, names)
-        for each in range(len(definition.phases))
+        Gate(execution, definition, PhaseIndex(phase_index), delivered_at or {}, names)
+        for phase_index in range(len(definition.phases))
     ]
     try:
         if (phase, attempt) == (None, None) and execution.status is not ExecutionStatus.FAILED:
-            for gate in (each for each in gates if each.has_expired and each.holds is not False):
+            for gate in (other for other in gates if other.has_expired and other.holds is not False):
                 explanation = await _explain_phase(execution_log, sources, gates, gate.index)
                 if gate.holds or explanation.cause is not Reason.CONDITION_UNMET:
                     return explanation

@@ -52,15 +52,15 @@ async def explain_other_failures(
     gates = {index: Gate(execution, definition, index, delivered_at or {}) for index in indexes}
     explained = main.verdict and (main.verdict.attempt.slot.phase_index, main.verdict.attempt.slot.attempt)
     attempts = [
-        each
-        for each in log.attempts()
-        if each.started.phase_index in gates
-        and each.completion_event is None
-        and not each.started.waiting
-        and (each.started.phase_index, each.started.attempt) != explained
+        attempt
+        for attempt in log.attempts()
+        if attempt.started.phase_index in gates
+        and attempt.completion_event is None
+        and not attempt.started.waiting
+        and (attempt.started.phase_index, attempt.started.attempt) != explained
     ]
     # Each phase's latest attempts come first, so that one phase's many attempts do not use up the limit.
-    attempts.sort(key=lambda each: _count_later_attempts(gates[each.started.phase_index], each))
+    attempts.sort(key=lambda attempt: _count_later_attempts(gates[attempt.started.phase_index], attempt))
     failures = list[PhaseFailure]()
     seen = {_identify(main.verdict)} if main.verdict else set()
     for events in attempts[:MAX_EXAMINED]:
@@ -73,11 +73,13 @@ async def explain_other_failures(
         elif (identity := _identify(verdict)) not in seen:
             seen.add(identity)
             failures.append(failure)
-    for index in (each for each in indexes if execution.phase(each).status is PhaseStatus.FAILED):
+    for index in (
+        candidate for candidate in indexes if execution.phase(candidate).status is PhaseStatus.FAILED
+    ):
         unstarted = await explain_execution(log, sources, execution_id, index, None, delivered_at)
         if unstarted.cause is not Reason.CONDITION_RULED_OUT and unstarted.sentence not in main.sentence:
             failures.append(PhaseFailure(index, None, unstarted, execution.phase(index).given_up))
-    return sorted(failures, key=lambda each: (each.phase, each.attempt is None, each.attempt))
+    return sorted(failures, key=lambda entry: (entry.phase, entry.attempt is None, entry.attempt))
 
 
 def _count_later_attempts(gate: Gate, events: LoggedAttempt) -> int:

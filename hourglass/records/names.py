@@ -61,13 +61,22 @@ class Names:
     @classmethod
     def of(cls, declarations: Iterable[Declaration], contracts: Mapping[Address, str]) -> Self:
         """Index declarations. One that is not fit to be shown is dropped, so that its bytes appear instead."""
-        short = (each for each in declarations if len(each.signature) <= MAX_SIGNATURE_CHARS)
-        shown = [each for each in short if NAME.fullmatch(each.name) and _is_fit(each.inputs)]
+        short = (
+            declaration for declaration in declarations if len(declaration.signature) <= MAX_SIGNATURE_CHARS
+        )
+        shown = [
+            declaration
+            for declaration in short
+            if NAME.fullmatch(declaration.name) and _is_fit(declaration.inputs)
+        ]
         functions, errors = (
             {member.selector: member for member in map(FunctionSignature, filter(has_kind, shown))}
-            for has_kind in (lambda each: each.kind == "function", lambda each: each.kind == "error")
+            for has_kind in (
+                lambda declaration: declaration.kind == "function",
+                lambda declaration: declaration.kind == "error",
+            )
         )
-        events = [EventSignature(each) for each in shown if each.kind == "event"]
+        events = [EventSignature(declaration) for declaration in shown if declaration.kind == "event"]
         labels = {address: name for address, name in contracts.items() if NAME.fullmatch(name)}
         return cls(functions, errors, labels, {event.topic: event for event in events})
 
@@ -83,12 +92,19 @@ class Names:
         match record:
             case {"abi": list(entries), "contracts": dict(chains), **rest}:
                 if isinstance(listed := rest.get("booleans"), list):
-                    booleans = frozenset(each for each in listed[:MAX_ENTRIES] if isinstance(each, str))
+                    booleans = frozenset(
+                        boolean for boolean in listed[:MAX_ENTRIES] if isinstance(boolean, str)
+                    )
                 for entry in entries[:MAX_ENTRIES]:
                     with suppress(ValueError):
                         declarations += read_entry(entry) if isinstance(entry, dict) else ()
                 ordered = (chains[key] for key in sorted(chains, key=lambda key: key != str(chain_id)))
-                pairs = (pair for each in ordered if isinstance(each, dict) for pair in each.items())
+                pairs = (
+                    pair
+                    for contracts_on_chain in ordered
+                    if isinstance(contracts_on_chain, dict)
+                    for pair in contracts_on_chain.items()
+                )
                 for address, name in islice(pairs, MAX_ENTRIES):
                     with suppress(ValueError):
                         contracts.setdefault(Address.parse(address), name if isinstance(name, str) else "")
@@ -196,7 +212,9 @@ def format_arguments(parameters: Sequence[Parameter], data: bytes, topics: Seque
     choose. Here it sees only elementary types. At most the data's length is read, and reading stops where the shown
     text ends.
     """
-    indexed = dict(zip((id(each) for each in parameters if each.is_indexed), topics, strict=True))
+    indexed = dict(
+        zip((id(parameter) for parameter in parameters if parameter.is_indexed), topics, strict=True)
+    )
     bytes_left = len(data)
     values_left = MAX_VALUES
 

@@ -60,7 +60,9 @@ def phase_rows(
         row = _chain_columns(index, phase, execution, events_by_phase.get(index, ()), now)
         is_undecided = PhaseStatus[row["status"]] in UNDECIDED
         gate = Gate(execution, definition, PhaseIndex(index), delivered_at or {}, authored)
-        row |= _story_columns(gate, operator_codes(each for each in snapshots if each["phase"] == index))
+        row |= _story_columns(
+            gate, operator_codes(reported for reported in snapshots if reported["phase"] == index)
+        )
         row["event confirmed"] = bool(row["event"]) and is_event_confirmed(execution, denials)
         snapshot = None if row["status"] == PhaseStatus.INTERRUPTED.name else snapshot_by_phase.get(index)
         rows.append(row | _aggregator_columns(snapshot, names or {}, is_undecided))
@@ -175,7 +177,7 @@ def _aggregator_columns(
         if health["state"] not in STOPPED_REASONS:
             signers = [Address.parse(signer) for signer in health["signers"]]
         progress = describe_state(health)
-        problems = [found.text for found in describe_problems(health, names)]
+        problems = [problem.text for problem in describe_problems(health, names)]
     # Avoid dividing by zero if the operator set has no stake.
     stake = tally.stake(signers)[0]
     total = tally.totals[0] or 1

@@ -238,7 +238,9 @@ def _describe_key(key: StaleKey, threshold_bps: int, names: Mapping[str, str]) -
     if not reported:
         cause = "no operator reports it, so its source is down or the handler drops it"
     elif dispute := key.get("dispute"):
-        others = join_labels([names.get(each, each) for each in dispute["distant"]], dispute["distant_count"])
+        others = join_labels(
+            [names.get(operator, operator) for operator in dispute["distant"]], dispute["distant_count"]
+        )
         cause = (
             f"its observations range from {dispute['lowest']} to {dispute['highest']}, and only "
             f"{_percent(dispute['agreeing_bps'])} of the stake is within {dispute['tolerance']} of the median "

@@ -220,19 +220,19 @@ def _find_uncounted_operators(
     counted_operators: Collection[Address],
 ) -> tuple[UncountedOperator, ...]:
     members = [member.address for member in attempt.table.operators]
-    found = [
+    uncounted = [
         UncountedOperator(operator, problem)
         for operator in members
         if (problem := _operator_problem(attempt, answers, leading, operator, operator in counted_operators))
         is not None
     ]
     # Anyone can respond. For non-members, report only that they are not in the table.
-    found += [
+    uncounted += [
         UncountedOperator(operator, reported)
         for operator, reported in answers.problems.items()
         if attempt.table.index_of(operator) is None and reported.code == Reason.NOT_A_MEMBER.code
     ]
-    return tuple(sorted(found, key=lambda miss: -attempt.combined_stake([miss.operator])))
+    return tuple(sorted(uncounted, key=lambda miss: -attempt.combined_stake([miss.operator])))
 
 
 def _operator_problem(

@@ -142,7 +142,8 @@ def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
     return any(
         recover_signer(proposal_signing_digest(message, until=until), message.signature) == message.aggregator
         for message in (
-            each.expand(attempt.terms.table) if isinstance(each, ShortProposal) else each for each in in_slot
+            received.expand(attempt.terms.table) if isinstance(received, ShortProposal) else received
+            for received in in_slot
         )
         if isinstance(message, Proposal | SeriesProposal)
     )
@@ -155,9 +156,13 @@ async def _run_duty(
     slot = message.slot.observation_slot
     # In a phase with a tolerance, only an operator with an observation reduces a proposal.
     full = message.expand(terms.table) if isinstance(message, ShortProposal) else message
-    observers = [each.operator for each in full.observations] if isinstance(full, Proposal) else []
+    observers = (
+        [observation.operator for observation in full.observations] if isinstance(full, Proposal) else []
+    )
     members = attempt.terms.table.members
-    operator = next((each for each in observers if each in members), terms.table.operators[0].address)
+    operator = next(
+        (observer for observer in observers if observer in members), terms.table.operators[0].address
+    )
     identity = Identity(operator, slot.chain_id, slot.state_machine)
     decided_at = _plausible_signing_time(attempt, slot.tick)
     evidence = replace(_reconstruct_chain_state(attempt, tools.workflow, decided_at), open_for_s=known_s)

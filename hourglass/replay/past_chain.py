@@ -43,11 +43,11 @@ class HistoricalChain:
         recording stores only timestamps, so the block numbers are looked up on the chain.
         """
         event = decode_event_payload(code.request.payload)
-        found = None
+        located = None
         # An endpoint may have pruned the event's receipt. Only a handler that reads its position then fails.
         with suppress(ChainError):
-            found = None if event is None else await locate_starting_event(self.chain, event)
-        snapshot = replace(code.snapshot, event_position=None if found is None else found[1])
+            located = None if event is None else await locate_starting_event(self.chain, event)
+        snapshot = replace(code.snapshot, event_position=None if located is None else located[1])
         code = replace(code, snapshot=snapshot, other_chains=self.others)
         evidence = code.snapshot
         phase = code.snapshot.phase

@@ -193,14 +193,14 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Verified
     return verified
 
 
-def _summarize_signatures(found: _VerifiedSignatures) -> ReplayFinding:
-    count = f"{found.observations} observations, {found.attestations} attestations"
-    if not found.invalid:
+def _summarize_signatures(signatures: _VerifiedSignatures) -> ReplayFinding:
+    count = f"{signatures.observations} observations, {signatures.attestations} attestations"
+    if not signatures.invalid:
         return match_finding("signatures", f"{count}: all signatures are valid")
-    operators = ", ".join(sorted({str(operator) for operator in found.invalid}))
+    operators = ", ".join(sorted({str(operator) for operator in signatures.invalid}))
     return missing_data_finding(
         "signatures",
-        f"{count}; {len(found.invalid)} have invalid signatures and are ignored. They name: {operators}",
+        f"{count}; {len(signatures.invalid)} have invalid signatures and are ignored. They name: {operators}",
     )
 
 

@@ -136,15 +136,15 @@ class StubChain:
             self.budget.count_fixed_range(blocks)
         end = self.block if last is None else last
         own = BlockNumber(self.block + self.blocks_ago)
-        found = [
+        events = [
             SeenEvent(emitter, log.topics, log.data, block, index, bytes(WORD_BYTES))
             for emitter in alternatives(emitters)
             for index, log in enumerate(mock_account(self.contracts, emitter, own).logs)
             if end - blocks < (block := own if log.block is None else log.block) <= end
             and matches_topics(log.topics, topics)
         ]
-        self.budget.count_logs(found)
-        return tuple(sorted(found, key=lambda event: event.block))
+        self.budget.count_logs(events)
+        return tuple(sorted(events, key=lambda event: event.block))
 
     def _read_account(self, account: Address) -> StubContract:
         self.budget.count_read()

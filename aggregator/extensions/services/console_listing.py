@@ -43,18 +43,26 @@ async def list_services(data: ConsoleData, schedules: Sequence[ScheduleOverview]
     Services with an active schedule of their creator's come first, by their funds, because an execution is cheaper
     to fake. Then follow those with a running execution, with any execution, and with an inactive schedule.
     """
-    funded = sorted((each for each in schedules if each.is_creator_owned), key=lambda each: -each.funds_wei)
+    funded = sorted(
+        (overview for overview in schedules if overview.is_creator_owned),
+        key=lambda overview: -overview.funds_wei,
+    )
     scheduled: dict[ServiceKey, list[ScheduleOverview]] = {}
     for schedule in funded:
         scheduled.setdefault(ServiceKey(schedule.creator, schedule.workflow), []).append(schedule)
     executed = await _find_executed(data, query)
-    active = [key for key, overviews in scheduled.items() if any(each.is_active for each in overviews)]
+    active = [
+        key for key, overviews in scheduled.items() if any(overview.is_active for overview in overviews)
+    ]
     matching = [key for key in dict.fromkeys((*active, *executed, *scheduled)) if _matches(key, query)]
     shown = matching[:MAX_SHOWN]
     notes = data.node.delivery_notes({run.execution_id for key in shown for run in executed.get(key, ())})
     revisions: dict[ServiceKey, Hashable] = {
         key: (
-            tuple((each.schedule, each.is_active, each.can_pay) for each in scheduled.get(key, ())),
+            tuple(
+                (overview.schedule, overview.is_active, overview.can_pay)
+                for overview in scheduled.get(key, ())
+            ),
             tuple(
                 (run.execution_id, run.status, *(note.unfinished for note in notes.get(run.execution_id, ())))
                 for run in executed.get(key, ())

@@ -127,10 +127,10 @@ async def _has_result_consumer(
     ]
     for site, contract, arguments in asked:
         if address := source.addresses.get(contract.lower()):
-            found = await source.chain.view_or_none(
+            response = await source.chain.view_or_none(
                 load_contract(contract), address, "consumerOf", *arguments
             )
-            consumer = found[0] if isinstance(found, tuple) else found
+            consumer = response[0] if isinstance(response, tuple) else response
             if consumer and any(consumer) and await accepts_results(site.chain, consumer):
                 return True
     return False

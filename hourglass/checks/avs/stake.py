@@ -281,9 +281,9 @@ class StakeChecks:
             self.deployment, self.key, latest
         )
         rates = [
-            dict(zip(each.terms.strategies, each.terms.wads, strict=True))
-            for each in exposures
-            if each.terms and not obstacle
+            dict(zip(exposure.terms.strategies, exposure.terms.wads, strict=True))
+            for exposure in exposures
+            if exposure.terms and not obstacle
         ]
         tables = _ValidTables([None]) if obstacle else await self._read_valid_tables()
         threshold = (await self.thresholds())[0]

@@ -90,10 +90,10 @@ async def _check_connection(resources: NodeResources, config: ConnectionConfig) 
     if any(result.verdict is CheckStatus.STOPS for result in results):
         return results
     try:
-        found = await endpoint_needs(resources).probe_other_chain(config)
+        shortfalls = await endpoint_needs(resources).probe_other_chain(config)
     except HourglassError as error:
         return [*results, CheckResult.from_error(error, CheckStatus.UNKNOWN)]
-    return results + [warns(shortfall.seen, shortfall.reason, shortfall.advice) for shortfall in found]
+    return results + [warns(shortfall.seen, shortfall.reason, shortfall.advice) for shortfall in shortfalls]
 
 
 async def check_remote_deliveries(

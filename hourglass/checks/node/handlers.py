@@ -90,7 +90,12 @@ async def _load_workflows(
             if hosts:
                 await probe_host()
             files = tuple(path for performer in performers for path in performer.files)
-            chains = {chain for each in performers for own in each.workflow_chains.values() for chain in own}
+            chains = {
+                chain
+                for performer in performers
+                for own in performer.workflow_chains.values()
+                for chain in own
+            }
             return definitions, files, problems, chains, hosts
     except ExceptionGroup as group:
         # Raise only the group's first error, which is the one that cancelled the other tasks.

@@ -182,7 +182,11 @@ async def _rerun_with_new_code(
             "ticks for a day at most, so export a stream while it is running.",
         )
     # The table shows only the results that do not match exactly. JSON output includes all results.
-    shown = (each for each in results if output is Format.json or each.verdict is not ReplayVerdict.EXACT)
+    shown = (
+        comparison
+        for comparison in results
+        if output is Format.json or comparison.verdict is not ReplayVerdict.EXACT
+    )
     rows = [_comparison_row(comparison) for comparison in shown]
     print_rows(output, f"{recording.workflow.definition.name}, {spec}", rows)
     verdicts = [comparison.verdict.value for comparison in results]

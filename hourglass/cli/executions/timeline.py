@@ -74,10 +74,10 @@ class _TimelineReader:
     async def timeline(self) -> list[TimelineEntry]:
         """Return the current timeline entries that match the filters."""
         executions = self.executions()
-        found = await read_timeline(self.log, self.sources, executions, with_bus=self.execution is not None)
+        entries = await read_timeline(self.log, self.sources, executions, with_bus=self.execution is not None)
         return [
             entry
-            for entry in found
+            for entry in entries
             if matches_filter(entry, frozenset(executions), self.phase, self.operator)
         ]
 
@@ -112,7 +112,7 @@ async def print_timeline(
             phase = None if query.phase is None else resolve_phase(workflow.definition, query.phase)
             reader = _TimelineReader(log, sources, execution_id, workflow.workflow_id, phase, query.operator)
             logs = [LogReader(path, frozenset(reader.executions())) for path in files]
-            sources.logs = [line for each in logs for line in each.lines()]
+            sources.logs = [line for log_reader in logs for line in log_reader.lines()]
             timeline = await reader.timeline()
             depth = SETTLED_SPAN.to_blocks(await measure_block_time_s(log.chain, await log.chain.head()))
         shown = timeline if query.since is None else _entries_since(query.since, timeline, log.now)

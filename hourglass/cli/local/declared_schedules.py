@@ -42,7 +42,9 @@ async def cancel_outdated(network: NetworkConfig, name: str, schedules: Collecti
         latest = await payer.chain.latest_workflow(payer.address, name)
         current = latest and latest.definition
         starters = {payer.address, *map(Address.parse, schedules)}
-        outdated = await find_running(payer, payer.address, name, starters, lambda each: each != current)
+        outdated = await find_running(
+            payer, payer.address, name, starters, lambda definition: definition != current
+        )
         return [execution for execution in outdated if await cancel_if_running(payer, execution)]
 
 

@@ -90,9 +90,9 @@ class Parties:
         (self.folder / "author").rename(self.folder / AUTHOR).chmod(0o700)
         for operator in plan.operators:
             self._create_signing_keys(operator.name)
-        sets = "".join(f" --operator-set {each}" for each in plan.operator_sets)
+        sets = "".join(f" --operator-set {set_id}" for set_id in plan.operator_sets)
         other = f" --destination-rpc-url {destination.chain_id}={destination.rpc_url}" * (plan.chains > 1)
-        options = {each.name: f"--allocate 100%{sets} --yes" for each in plan.operators}
+        options = {party.name: f"--allocate 100%{sets} --yes" for party in plan.operators}
         options |= {f"aggregator-{n + 1}": f"--as aggregator{other}" for n in range(plan.aggregators)}
         options[AUTHOR] = f"--as author{other}"
         line = "avs join invitation.yaml --folder {0} --key {0}/account.key --rpc-url {1} {2} -o json"
@@ -106,9 +106,9 @@ class Parties:
         await source.mine()
         await (self._create_tables() if self.has_own_tables else self.rehearsal.transport_tables())
         requests = (
-            each.get("bus request")
-            or f"--public-key agent-{each['operator'][2:].lower()}={each['bus public key']}"
-            for each in (json.loads(join.result()[0]) for join in joins)
+            joined.get("bus request")
+            or f"--public-key agent-{joined['operator'][2:].lower()}={joined['bus public key']}"
+            for joined in (json.loads(join.result()[0]) for join in joins)
         )
         await self.run("owner", f"bus init bus {' '.join(requests)}")
         bus = await self.stack.enter_async_context(NatsServer.start(self.folder / "bus", port, secured=True))
@@ -185,15 +185,17 @@ class Parties:
         avs = yaml.safe_load(file.read_text("utf-8"))
         terms = avs["operator_sets"][0] | {"strategies": list(map(str, strategies))}
         avs["operator_sets"] = [
-            terms | {"id": each, "curve": "ecdsa" if each in plan.ecdsa_sets else "bn254"}
-            for each in plan.operator_sets
+            terms | {"id": set_id, "curve": "ecdsa" if set_id in plan.ecdsa_sets else "bn254"}
+            for set_id in plan.operator_sets
         ]
         for destination in avs.get("chains", ()):
             destination["operator_set"] = plan.operator_sets[0]
         if plan.chains > 1 and self.has_own_tables:
             avs["timelock_delay_s"] = SEEDING_DELAY_S
         del avs["aggregators"][plan.aggregators :]
-        avs["aggregator_urls"] = {each: avs["aggregator_urls"][each] for each in avs["aggregators"]}
+        avs["aggregator_urls"] = {
+            aggregator: avs["aggregator_urls"][aggregator] for aggregator in avs["aggregators"]
+        }
         avs["bus"]["url"] = f"tls://127.0.0.1:{bus_port}"
         file.write_text(yaml.safe_dump(avs, sort_keys=False), "utf-8")
 

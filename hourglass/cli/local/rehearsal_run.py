@@ -153,9 +153,13 @@ async def _publish(parties: Parties, project: LocalProject) -> int:
             await parties.run("multisig", words, project.folder)
     if outcome["blockers"]:
         await publish(Exit.FINE)
-    project.feeds.update({each["name"]: Address.parse(each["feed"]) for each in reversed(outcome["feeds"])})
-    streams = {each.name for each in workflows if each.compile().has_only_streams}
-    for row in (each for each in outcome["schedules"] if each["next"] and each["workflow"] not in streams):
+    project.feeds.update({feed["name"]: Address.parse(feed["feed"]) for feed in reversed(outcome["feeds"])})
+    streams = {workflow.name for workflow in workflows if workflow.compile().has_only_streams}
+    for row in (
+        schedule
+        for schedule in outcome["schedules"]
+        if schedule["next"] and schedule["workflow"] not in streams
+    ):
         print_with_time(f"The first execution starts now, not at {row['next']} UTC.")
         await parties.run("author", f"schedule run-now {row['schedule']}", project.folder)
     return sum(int(step["wei"]) for step in outcome["plan"])

@@ -399,11 +399,11 @@ def _describe(signed: SignedValue) -> str:
     return f"{verdict} handover of {claim.operator_set} from the table of {date}"
 
 
-def _block_fields(found: TickBlock | str | None) -> dict[str, Any]:
-    if not isinstance(found, TickBlock):
-        return {} if found is None else {"block unknown": found}
-    header = found.header
-    return {"block": header.number, "block hash": "0x" + header.hash.hex(), "read time": found.read_time}
+def _block_fields(block: TickBlock | str | None) -> dict[str, Any]:
+    if not isinstance(block, TickBlock):
+        return {} if block is None else {"block unknown": block}
+    header = block.header
+    return {"block": header.number, "block hash": "0x" + header.hash.hex(), "read time": block.read_time}
 
 
 async def _read_cited_block(chain: EvmChain, option: str, text: str) -> Block:

@@ -310,15 +310,15 @@ async def show_(context: AccountContext, address: ScheduleAddress) -> None:
     config = context.network.chain
     schedules = await require_schedules(chain, config)
     deliveries = await open_deliveries(chain, config)
-    found = await await_with_progress(
+    report = await await_with_progress(
         "Querying the chain", diagnose_schedule(schedules, parse_address_argument(address), deliveries)
     )
     timed = None
-    if not found.stands.is_for_events:
-        timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
-    leftovers = await find_ended_leftovers(context, [found.stands])
-    coming = describe_leftovers(Leftovers(locks=leftovers.get(found.stands.schedule, Leftovers()).locks))
-    context.show_record(schedule_details(found, timed) | ({"refunds to come": coming} if coming else {}))
+    if not report.stands.is_for_events:
+        timed = await schedules.view(report.stands.schedule, SHOWN_OCCURRENCES)
+    leftovers = await find_ended_leftovers(context, [report.stands])
+    coming = describe_leftovers(Leftovers(locks=leftovers.get(report.stands.schedule, Leftovers()).locks))
+    context.show_record(schedule_details(report, timed) | ({"refunds to come": coming} if coming else {}))
 
 
 @app.command()

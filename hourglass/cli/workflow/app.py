@@ -261,7 +261,10 @@ async def register(
     findings = offline_findings(workflow, definition, triggers)
     # Registering distributes no code, so an error in a handler does not prevent it.
     print_warnings(
-        [replace(each, severity=Severity.WARNING) if each.rule in RULE_NAMES else each for each in findings],
+        [
+            replace(finding, severity=Severity.WARNING) if finding.rule in RULE_NAMES else finding
+            for finding in findings
+        ],
         definition,
     )
     payer = await context.payer()

@@ -147,18 +147,20 @@ def describe_dismissal(dismissal: Dismissal, names: Names) -> Iterator[str]:
     event = dismissal.event
     state = event.outcome.value.replace("_", " ")
     yield f"{name_event(event)} is {state}. {names.explain(event.detail)}".strip()
-    yield from (f"  Has acted: {_describe(each, names)}" for each in dismissal.acted)
-    yield from (f"  Can still act: {_describe(each, names)}" for each in dismissal.can_still_act)
-    yield from (f"  Served by another result: {_describe(each, names)}" for each in dismissal.void)
+    yield from (f"  Has acted: {_describe(delivery, names)}" for delivery in dismissal.acted)
+    yield from (f"  Can still act: {_describe(delivery, names)}" for delivery in dismissal.can_still_act)
+    yield from (f"  Served by another result: {_describe(delivery, names)}" for delivery in dismissal.void)
     yield from (f"  May have acted: {effect}" for effect in dismissal.history.indirect_effects)
-    for followed in (each for each in dismissal.history.followed if each.workflow is None):
+    for followed in (result for result in dismissal.history.followed if result.workflow is None):
         yield (
             f"  Another account's schedule awaits the result of phase {followed.phase!r}. A further execution would "
             "start its workflow again."
         )
     if dismissal.has_no_effect:
         yield "  No action was found so far. The command checks again after the dismissal."
-    yield from (f"  Execution 0x{each.hex()} will be cancelled." for each in dismissal.running)
+    yield from (
+        f"  Execution 0x{execution_id.hex()} will be cancelled." for execution_id in dismissal.running
+    )
 
 
 def _describe(delivery: Delivery, names: Names) -> str:

@@ -130,7 +130,9 @@ class PruningLedger(LongLedger):
         del self._blocks[1:-RETAINED_BLOCKS]
         state = self.latest_block.state
         since = self.head.timestamp - RETENTION_S
-        running = {key for key, each in state.executions.items() if each.status is ExecutionStatus.RUNNING}
+        running = {
+            key for key, execution in state.executions.items() if execution.status is ExecutionStatus.RUNNING
+        }
         periods = state.execution_periods
         kept = {key: span for key, span in periods.items() if span.started_at >= since or key in running}
         state = replace(

@@ -131,13 +131,21 @@ class ConsumerReader:
             tuple(takewhile(lambda start: start.execution not in delivered, group)) for group in groups
         )
         missing = [
-            each for starts in pending if (each := await self._find_undelivered(starts, receiver, consumer))
+            delivery
+            for starts in pending
+            if (delivery := await self._find_undelivered(starts, receiver, consumer))
         ]
         if undelivered and await self._is_result_forwarder(receiver):
-            missing += [each async for each in self._find_unserved_calls(undelivered, receiver, consumer)]
+            missing += [
+                candidate async for candidate in self._find_unserved_calls(undelivered, receiver, consumer)
+            ]
         worst = min(
             missing,
-            key=lambda each: (each.refusal is None, each.awaits_finality, each.completed_at),
+            key=lambda candidate: (
+                candidate.refusal is None,
+                candidate.awaits_finality,
+                candidate.completed_at,
+            ),
             default=None,
         )
         return replace(receiver, undelivered=worst)
@@ -151,7 +159,7 @@ class ConsumerReader:
             index = PhaseIndex(int.from_bytes(log.topics[2]))
             if (completed := run.state.phase(index).completed) is not None:
                 effects.append((log, decode_result(completed.result, run.version.definition.phases[index])))
-        log, result = max(effects, key=lambda each: bool(each[1].data), default=(logs[-1], None))
+        log, result = max(effects, key=lambda effect: bool(effect[1].data), default=(logs[-1], None))
         where = "" if self._is_source else f" on chain {receiver.chain_id}"
         return ServiceEffect(
             await self.window.time_of(log.block),

@@ -237,7 +237,11 @@ class ServiceFacts:
 
 def find_permanent_errors(reports: Iterable[Progress], run: Run) -> set[PhaseIndex]:
     """Return the phases without a result in which an aggregator saw `PermanentError` prevent a quorum."""
-    reported = {each for report in reports for each in report.get("permanent_errors", {}).get(run.label, ())}
+    reported = {
+        phase_index
+        for report in reports
+        for phase_index in report.get("permanent_errors", {}).get(run.label, ())
+    }
     return {index for index in run.state.phases if index in reported and index not in run.completions}
 
 

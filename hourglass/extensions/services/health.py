@@ -119,7 +119,7 @@ class ServiceEvent:
             "transaction": "0x" + self.transaction_hash.hex(),
             "block": self.block,
             "index": self.index,
-            "executions": ["0x" + each.hex() for each in self.executions],
+            "executions": ["0x" + execution_id.hex() for execution_id in self.executions],
             "reason": self.reason and self.reason.code,
             "detail": self.detail,
             "retry": self.retry_command or None,
@@ -148,7 +148,7 @@ class EventAccount:
             "since": self.since,
             "complete": self.is_complete,
             **{outcome.value: len(self.with_outcome(outcome)) for outcome in EventOutcome},
-            "unsettled": [each.to_json() for each in self.entries if each.outcome in unsettled],
+            "unsettled": [event.to_json() for event in self.entries if event.outcome in unsettled],
         }
 
 
@@ -191,14 +191,14 @@ class ServiceHealth:
             and {"at": effect.at, "description": effect.description, "result": effect.result},
             "problems": [
                 {
-                    "state": each.state.value,
-                    "reason": each.reason.code,
-                    "detail": each.detail,
-                    "advice": each.advice,
+                    "state": problem.state.value,
+                    "reason": problem.reason.code,
+                    "detail": problem.detail,
+                    "advice": problem.advice,
                 }
-                for each in self.problems
+                for problem in self.problems
             ],
-            "funds": None if self.funds is None else [_funds_to_json(each) for each in self.funds],
+            "funds": None if self.funds is None else [_funds_to_json(funds) for funds in self.funds],
             "notes": list(self.notes),
             "events": self.events and self.events.to_json(),
         }

@@ -318,12 +318,12 @@ class _Survey:
         """Add the account of events, and return each schedule's oldest event that awaits its start."""
         waiting = dict[Address, EventHistory]()
         with self.noting_failure("The account of events"):
-            refreshed = {each.schedule: each for each in current}
+            refreshed = {overview.schedule: overview for overview in current}
             listed = await list_event_schedules(self.sources, self.creator, self.facts.name)
-            if not (schedules := [refreshed.get(each.schedule, each) for each in listed]):
+            if not (schedules := [refreshed.get(overview.schedule, overview) for overview in listed]):
                 return waiting
             reading = await self.read_account(window, latest, schedules, days)
-            addresses = {each.schedule for each in schedules}
+            addresses = {overview.schedule for overview in schedules}
             accounted = reading.executions.union(
                 start.execution for start in self.starts if start.initiator in addresses
             )
@@ -332,7 +332,9 @@ class _Survey:
             )
             self.serving = reading.list_serving()
             for _, history in sorted(reading.histories.items()):
-                self.running += (each.start.execution for each in history.executions if each.is_running)
+                self.running += (
+                    execution.start.execution for execution in history.executions if execution.is_running
+                )
                 # A third party's execution that got no result has changed nothing.
                 if history.need.step in (Step.START, Step.RESTART) and history.need.reason is None:
                     waiting.setdefault(history.schedule.address, history)
@@ -355,7 +357,7 @@ class _Survey:
             (*(run.state.execution_id for run in self.facts.runs), *self.running[-MAX_LOCKS:])
         )
         in_vaults = read_vault_funds(window, self.creator, schedules, renewal, list(locking), vaults)
-        funds = [each async for each in in_vaults]
+        funds = [vault_funds async for vault_funds in in_vaults]
         if sources.deliveries is not None:
             funds += await self._read_chain(window, sources.deliveries.address, latest)
         for chain_id in await self._list_destinations(lifetime, latest):
@@ -455,10 +457,10 @@ class _Survey:
             return
         names = [phase.name for phase in latest.definition.phases]
         present = {
-            (name, each.chain_id)
-            for each in self.facts.receivers
-            if not each.is_pulled
-            for name in (names[each.phase], None)
+            (name, receiver.chain_id)
+            for receiver in self.facts.receivers
+            if not receiver.is_pulled
+            for name in (names[receiver.phase], None)
         }
         declared = {
             (name, chain_id or source) for name, chain_id in self.service.receivers if name in (None, *names)
@@ -478,7 +480,7 @@ class _Survey:
     async def report_coverage(self) -> None:
         """Record the time from which the searches are complete, if one of them stopped at the budget."""
         windows = filter(None, (self.window, *(reader.window for reader, _ in self.readers)))
-        if times := [await each.time_of(each.cache.cut_at) for each in windows if each.cache.cut_at]:
+        if times := [await window.time_of(window.cache.cut_at) for window in windows if window.cache.cut_at]:
             self.facts = replace(self.facts, cut_at=max(times))
             if self.window and self.window.may_stop:
                 self.facts = replace(self.facts, lacks_history=True, searched_since=max(times))
@@ -491,7 +493,7 @@ class _Survey:
         await counter.add_executions(self.window, self.creator, self.starts, self.starters)
         for reader, receivers in self.readers:
             # Several phases can share a forwarder.
-            for receiver in {each.address: each for each in receivers}.values():
+            for receiver in {candidate.address: candidate for candidate in receivers}.values():
                 await counter.add_receiver(reader, receiver)
         if not self.facts.receivers:
             await counter.add_actions(self.window, [start.block for start in self.starts])

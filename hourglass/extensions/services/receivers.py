@@ -88,12 +88,14 @@ class ReceiverReader(ConsumerReader):
                     self._add_feed(receiver) if phase.is_stream else self._add_deliveries(receiver, consumer)
                 )
                 receivers.append(receiver)
-        for address in sorted(set(contracts).difference(each.address for each in receivers)):
+        for address in sorted(set(contracts).difference(known.address for known in receivers)):
             receivers += filter(None, [await self._as_pulled_feed(address)])
         return [await self._add_outlook(receiver) for receiver in receivers]
 
     async def _add_outlook(self, receiver: Receiver) -> Receiver:
-        receiver = replace(receiver, obstacles=tuple([each async for each in self._obstacles(receiver)]))
+        receiver = replace(
+            receiver, obstacles=tuple([obstacle async for obstacle in self._obstacles(receiver)])
+        )
         if not receiver.is_pulled and (receiver.feed is not None or not self._is_source):
             receiver = await self._add_sending(receiver)
         policy = await self.window.view("GuardedFixedCall", receiver.address, "policy")
@@ -164,9 +166,9 @@ class ReceiverReader(ConsumerReader):
         # A pulled feed is stale whenever nobody has needed it.
         probes = [] if receiver.is_pulled else [await probe_read(window, receiver)]
         probes += [
-            await probe_delivery(window, self.deliveries, self.latest, receiver, each)
-            for each in self.schedules
-            if each.is_active
+            await probe_delivery(window, self.deliveries, self.latest, receiver, schedule)
+            for schedule in self.schedules
+            if schedule.is_active
         ]
         for obstacle in filter(None, probes):
             yield obstacle
@@ -231,7 +233,7 @@ class ReceiverReader(ConsumerReader):
                 return len(certificate.non_signer_indices) * OWN_NON_SIGNER_GAS
             count = len(certificate.non_signer_indices - stored)
             witnesses = certificate.non_signer_witnesses
-            weight_types = max((len(each.operator_info.weights) for each in witnesses), default=1)
+            weight_types = max((len(witness.operator_info.weights) for witness in witnesses), default=1)
         return count and count * non_signer_gas(await chain.new_storage_slot_gas(), weight_types)
 
     async def _add_sending(self, receiver: Receiver) -> Receiver:
@@ -270,7 +272,9 @@ class ReceiverReader(ConsumerReader):
             return replace(receiver, obstacles=(*receiver.obstacles, Obstacle(reason, detail)))
         # An author may choose some of the aggregators, but hardly an account that has ceased to be one.
         if offer.is_covered and not set(listed).issubset(aggregators):
-            receiver = replace(receiver, unlisted=tuple(each for each in aggregators if each not in listed))
+            receiver = replace(
+                receiver, unlisted=tuple(aggregator for aggregator in aggregators if aggregator not in listed)
+            )
         if is_forwarder and not receiver.obstacles and (proof := self._idle_proof(receiver)):
             obstacle = await probe_idle_tick(self.window, receiver, proof, creator, sender, offer)
             return replace(receiver, obstacles=(obstacle,) if obstacle else ())
@@ -286,11 +290,11 @@ class ReceiverReader(ConsumerReader):
 
     def _idle_proof(self, receiver: Receiver) -> bytes:
         own = {(run.label, receiver.phase) for run in self.runs if run.version == self.latest}
-        records = (each for report in self.reports for each in report.get("forwarders", ()))
+        records = (record for report in self.reports for record in report.get("forwarders", ()))
         ticks = (
-            (each["checked_at"], each["idle_proof"])
-            for each in records
-            if (each["execution"], each["phase"]) in own
+            (record["checked_at"], record["idle_proof"])
+            for record in records
+            if (record["execution"], record["phase"]) in own
         )
         return bytes.fromhex(max(ticks, default=(0, "0x"))[1][2:])
 
@@ -374,7 +378,7 @@ async def find_retirement(window: Window, policy: Address, definition: bytes) ->
         return Retirement(policy, pending[1], pending[1] + overlap_s)
     since = (window.head.timestamp - delay_s - overlap_s) // DAY_S * DAY_S
     first = (await window.with_earlier_blocks(since)).first
-    found = None
+    retirement = None
     topics = [load_contract(POLICY).event_topic(name) for name in ("DefinitionProposed", "Vetoed")]
     logs = await window.cache.find(policy, (None,), first, window.head, window.may_stop)
     events = [log for log in logs if log.topics[0] in topics]
@@ -384,9 +388,13 @@ async def find_retirement(window: Window, policy: Address, definition: bytes) ->
         is_dropped = following is not None and await window.time_of(following.block) < admitted_at
         if admitted_at + overlap_s > window.head.timestamp and not is_dropped:
             # The definition's own proposal renews the trust, unless that ends first.
-            is_renewed = log.topics[1] == definition and (found is None or admitted_at <= found.retired_at)
-            found = None if is_renewed else found or Retirement(policy, admitted_at, admitted_at + overlap_s)
-    return found if await window.view(POLICY, policy, "isTrusted", definition) else None
+            is_renewed = log.topics[1] == definition and (
+                retirement is None or admitted_at <= retirement.retired_at
+            )
+            retirement = (
+                None if is_renewed else retirement or Retirement(policy, admitted_at, admitted_at + overlap_s)
+            )
+    return retirement if await window.view(POLICY, policy, "isTrusted", definition) else None
 
 
 async def probe_delivery(

@@ -56,26 +56,26 @@ class RecentLogs:
         if known is not None and known.first <= first:
             start = max(first, min(known.last, head.number) - REORG_DEPTH)
             kept = tuple(log for log in known.logs if first <= log.block < start)
-        found = tuple[ChainLog, ...]()
+        matching = tuple[ChainLog, ...]()
         read = partial(self.chain.logs_matching, *query)
         ranges = read_in_ranges(read, BlockNumber(start), head.number, newest_first=True, size=self._size)
         reached = start
         async for reached, logs in within_budget(ranges) if may_stop else ranges:  # noqa: B007
-            if len(found := (*logs, *found)) >= MAX_LOGS:
+            if len(matching := (*logs, *matching)) >= MAX_LOGS:
                 break
-        if reached > start and len(found) < MAX_LOGS:
+        if reached > start and len(matching) < MAX_LOGS:
             first = reached
             kept = ()
             self.cut_at = self.cut_at or reached
-        found = (*kept, *found)[-MAX_LOGS:]
+        matching = (*kept, *matching)[-MAX_LOGS:]
         self._scans.pop(query, None)
-        self._scans[query] = _Scan(first, head.number, found)
+        self._scans[query] = _Scan(first, head.number, matching)
         while (
             len(self._scans) > MAX_QUERIES
             or sum(len(scan.logs) for scan in self._scans.values()) > MAX_KEPT_LOGS
         ):
             del self._scans[next(iter(self._scans))]
-        return found
+        return matching
 
     async def time_of(self, number: int, head: Block) -> int:
         """Return a block's timestamp."""

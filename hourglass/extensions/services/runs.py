@@ -72,8 +72,10 @@ async def _find_trusted(
         since_deployment = replace(window, first=await window.chain.start_block())
         changes = await since_deployment.logs("Deliveries", deliveries.address, "StarterSet", latest.creator)
         others = {fields_of("Deliveries", log)["starter"] for log in changes}
-        others = {each for each in others if not is_dismissal(each)}
-    return {each for each in others if await deliveries.is_sponsored_initiator(latest.workflow_id, each)}
+        others = {starter for starter in others if not is_dismissal(starter)}
+    return {
+        starter for starter in others if await deliveries.is_sponsored_initiator(latest.workflow_id, starter)
+    }
 
 
 def longest_days(version: RegisteredWorkflow) -> int:
@@ -99,7 +101,7 @@ async def find_latest_start(
     encode = partial(load_contract(MACHINE).encode_call, "getExecution")
     for last in range(count, max(0, count - MAX_NUMBERS), -MAX_VIEWS):
         ids = [execution_id(*version, number, timer, payload) for number in range(last, 0, -1)[:MAX_VIEWS]]
-        views = await chain.call_views([(chain.state_machine, encode(each)) for each in ids])
+        views = await chain.call_views([(chain.state_machine, encode(candidate)) for candidate in ids])
         for execution in compress(ids, views):
             for logged in await events_of_execution(chain, execution):
                 return Start(logged.block, logged.log_index, execution, latest, payload, timer)
@@ -157,8 +159,8 @@ async def add_awaited_deliveries(window: Window, deliveries: Address, run: Run) 
     phases = (run.version.definition.phases[index] for index in run.expired_gates)
     if not any(
         isinstance(leaf, ResultDelivered)
-        for each in phases
-        for leaf in awaited_conditions(each.trigger_condition)
+        for phase in phases
+        for leaf in awaited_conditions(phase.trigger_condition)
     ):
         return run
     logs = await window.logs("Deliveries", deliveries, "Delivered", run.state.execution_id)

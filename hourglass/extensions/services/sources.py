@@ -68,7 +68,7 @@ class ServiceSources:
     async def list_every_schedule(self) -> Sequence[ScheduleOverview]:
         """Return the network's schedules, also the event schedules that have ended. Raises ChainError."""
         listed = *await self.list_unserved_schedules(), *await self.list_schedules()
-        return list({each.schedule: each for each in listed}.values())
+        return list({overview.schedule: overview for overview in listed}.values())
 
 
 @dataclass(frozen=True, slots=True)

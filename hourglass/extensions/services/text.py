@@ -44,11 +44,11 @@ def with_names(health: ServiceHealth, names: Names) -> ServiceHealth:
         description = effect.description.replace(str(receiver), names.label(receiver))
         result = names.describe_calls(effect.calls) if effect.calls else effect.result
         effect = replace(effect, description=description, result=result)
-    problems = tuple(replace(each, detail=names.explain(each.detail)) for each in health.problems)
+    problems = tuple(replace(problem, detail=names.explain(problem.detail)) for problem in health.problems)
     if (events := health.events) is not None:
         entries = (
-            replace(each, detail=names.explain(each.detail)) if each.reason else each
-            for each in events.entries
+            replace(event, detail=names.explain(event.detail)) if event.reason else event
+            for event in events.entries
         )
         events = replace(events, entries=tuple(entries))
     return replace(health, last_effect=effect, problems=problems, events=events)
@@ -103,7 +103,7 @@ def _describe_lost_events(health: ServiceHealth) -> Iterator[tuple[str, str]]:
     """Yield the lost events that no shown problem has the commands for, latest first."""
     lost = health.events.with_outcome(EventOutcome.LOST) if health.events else ()
     advice = {problem.advice for problem in health.problems[:MAX_PROBLEMS]}
-    others = [each for each in reversed(lost) if advise_on_loss(each) not in advice]
+    others = [lost_event for lost_event in reversed(lost) if advise_on_loss(lost_event) not in advice]
     for event in others[:MAX_LOST_EVENTS]:
         assert event.reason is not None
         detail = f"{name_event(event)}: {event.detail}"
@@ -115,7 +115,7 @@ def _describe_lost_events(health: ServiceHealth) -> Iterator[tuple[str, str]]:
         )
     if (more := len(others) - MAX_LOST_EVENTS) > 0:
         yield "", f"and {more:,} more, which `hourglass status --check -o json` lists"
-    if (count := sum(bool(each.dismiss_command) for each in lost)) > 1:
+    if (count := sum(bool(lost_event.dismiss_command) for lost_event in lost)) > 1:
         command = f"hourglass workflow cancel --dismiss --workflow {quote(health.name)} --lost"
         share = f"all {count:,}" if count == len(lost) else f"{count:,} of the {len(lost):,}"
         yield "", f"`{command}` dismisses {share}."

@@ -30,21 +30,24 @@ async def read_schedules(sources: ServiceSources, creator: Address, name: str) -
     """Return the creator's own schedules for a workflow, with their forecasts. Raises ChainError."""
     if (schedules := sources.schedules) is None:
         return []
-    owned = [each for each in await sources.list_schedules() if each.owner == creator]
-    own = [each for each in owned if (each.creator, each.workflow) == (creator, name)]
+    owned = [overview for overview in await sources.list_schedules() if overview.owner == creator]
+    own = [overview for overview in owned if (overview.creator, overview.workflow) == (creator, name)]
     own.reverse()  # Of the deleted schedules, the latest may have started a recent execution.
-    own = sorted(own, key=lambda each: (not each.is_active, not each.balance_wei))[:MAX_SCHEDULES]
+    own = sorted(own, key=lambda overview: (not overview.is_active, not overview.balance_wei))[:MAX_SCHEDULES]
     if sources.refresh_schedule is not None:
         own = [await sources.refresh_schedule(listed) for listed in own]
     others = [
-        each
-        for each in owned
-        if each.sponsor and each.is_active and (each.creator, each.workflow) != (creator, name)
+        overview
+        for overview in owned
+        if overview.sponsor
+        and overview.is_active
+        and (overview.creator, overview.workflow) != (creator, name)
     ]
     refined = [
-        apply_funding(each, await schedules.read_funding(each)) for each in (*own, *others[:MAX_SCHEDULES])
+        apply_funding(overview, await schedules.read_funding(overview))
+        for overview in (*own, *others[:MAX_SCHEDULES])
     ]
-    return [await _add_payload(schedules, each) for each in share_balances(refined)[: len(own)]]
+    return [await _add_payload(schedules, overview) for overview in share_balances(refined)[: len(own)]]
 
 
 async def list_event_schedules(

@@ -33,8 +33,8 @@ async def locate_event(ctx: Context, sender: str) -> tuple[int, int]:
     while max_age_s - min_age_s > 300:
         age_s = min(2 * min_age_s + 300, (min_age_s + max_age_s) // 2)
         transfers = await ctx.chain.events(TOKEN, TRANSFER, sender, MIXER, within=age_s)
-        if found := [log for log in transfers if log.transaction_hash == ctx.event.transaction_hash]:
-            block, max_age_s = found[0].block, age_s
+        if matches := [log for log in transfers if log.transaction_hash == ctx.event.transaction_hash]:
+            block, max_age_s = matches[0].block, age_s
         else:
             min_age_s = age_s
     if block is None:

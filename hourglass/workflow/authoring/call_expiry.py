@@ -134,11 +134,13 @@ def _list_sources(phase: Phase[Any], earlier: Phases) -> Iterator[Phase[Any] | N
     A phase that the compiler has added to test a condition stands for its own dependencies.
     """
     for listed in phase.settings.after:
-        each = next(iter(resolve_phases([listed], earlier)), None)
-        if each is not None and (each._stated.test is not None or each._returns is not None):
-            yield from _list_sources(each, earlier)
+        dependency = next(iter(resolve_phases([listed], earlier)), None)
+        if dependency is not None and (
+            dependency._stated.test is not None or dependency._returns is not None
+        ):
+            yield from _list_sources(dependency, earlier)
         else:
-            yield each
+            yield dependency
 
 
 def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:

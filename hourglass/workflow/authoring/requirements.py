@@ -259,7 +259,7 @@ class Requirements:
             waiter=phase._wait.waiter if phase._wait else None,
             awaits=phase._awaits,
             must_come=any(
-                each._wait and each._wait.waiter == phase.index and each._wait.must_come
-                for each in self.phases[phase.index + 1 :][:1]
+                following._wait and following._wait.waiter == phase.index and following._wait.must_come
+                for following in self.phases[phase.index + 1 :][:1]
             ),
         )

@@ -103,7 +103,9 @@ def with_stored_wait(compiled: PhaseDefinition, phase: Phase[Any], phases: Phase
         )
     # The state machine requires a fallback to have the dependencies of its phase, even those that the compiler adds.
     waiters = [
-        each.index for each in resolve_phases(primary.settings.after, phases) if each._awaits is not None
+        dependency.index
+        for dependency in resolve_phases(primary.settings.after, phases)
+        if dependency._awaits is not None
     ]
     if primary._wait is not None and primary._wait.waiter is not None:
         waiters.append(primary._wait.waiter)

@@ -263,9 +263,13 @@ def _warn_slow_watch(phase: PhaseDefinition) -> Iterator[str]:
 
 def _uses_first_argument(code: CodeType) -> bool:
     name = code.co_varnames[0]
-    loads = (each.argval for each in dis.get_instructions(code) if each.opname.startswith("LOAD_FAST"))
+    loads = (
+        instruction.argval
+        for instruction in dis.get_instructions(code)
+        if instruction.opname.startswith("LOAD_FAST")
+    )
     return name in code.co_cellvars or any(
-        name in (each if isinstance(each, tuple) else (each,)) for each in loads
+        name in (operand if isinstance(operand, tuple) else (operand,)) for operand in loads
     )
 
 

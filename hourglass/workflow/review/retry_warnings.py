@@ -24,7 +24,9 @@ def warn_of_unretryable_call(
     own = primary_of(definition, phase.index)
     predecessors = _find_predecessors(definition, phase.index)
     # The nearest predecessor comes first, because the remedy names it.
-    for other in sorted(workflow.phases, key=lambda each: (each.index not in predecessors, -each.index)):
+    for other in sorted(
+        workflow.phases, key=lambda candidate: (candidate.index not in predecessors, -candidate.index)
+    ):
         if (
             _delivers_value(other)
             and primary_of(definition, other.index) != own

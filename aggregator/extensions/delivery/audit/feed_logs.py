@@ -94,14 +94,18 @@ class FeedLogs:
             logs = await self._read_contracts(addresses or [self.state_machine], first, last)
         self._failures = 0 if is_complete else self._failures + 1
         await self._identify(
-            sorted({each.emitter for each in logs}, key=lambda emitter: emitter not in named)
+            sorted({chain_log.emitter for chain_log in logs}, key=lambda emitter: emitter not in named)
         )
         self._starts.append(last + 1)
         if last == head.number or self.read_until is None:
             self.read_until = head.timestamp
-        passed = {each.emitter for each in logs if each.block < self._starts[0]}
-        self.skipped = {each for each in passed if each not in self._feeds and each not in self._others}
-        return [(identity, each) for each in logs if (identity := self._feeds.get(each.emitter))]
+        passed = {chain_log.emitter for chain_log in logs if chain_log.block < self._starts[0]}
+        self.skipped = {
+            emitter for emitter in passed if emitter not in self._feeds and emitter not in self._others
+        }
+        return [
+            (identity, chain_log) for chain_log in logs if (identity := self._feeds.get(chain_log.emitter))
+        ]
 
     async def _read_contracts(self, addresses: list[Address], first: int, last: int) -> list[ChainLog]:
         """Read these contracts' events, and skip each contract whose events the endpoint refuses to return.
@@ -118,7 +122,9 @@ class FeedLogs:
         await self._read([self.state_machine], first, last)
         if half := len(addresses) // 2:
             parts = addresses[:half], addresses[half:]
-            return [each for part in parts for each in await self._read_contracts(part, first, last)]
+            return [
+                chain_log for part in parts for chain_log in await self._read_contracts(part, first, last)
+            ]
         self.is_overloaded = True
         log.warning(
             "the endpoint refuses a feed's events, so its updates were not checked",

@@ -43,14 +43,14 @@ class Findings:
 
     def add(self, finding: Finding, now: float, deviation: float = 0) -> None:
         """Keep a finding if it is within the limits, or if it deviates more than the feed's other findings."""
-        alike = [each for each in self.current(now) if each.verdict is finding.verdict]
-        own = {each: self._entries[each] for each in alike if each.feed == finding.feed}
+        alike = [other for other in self.current(now) if other.verdict is finding.verdict]
+        own = {other: self._entries[other] for other in alike if other.feed == finding.feed}
         if is_extra := len(alike) >= MAX_PER_VERDICT or len(own) >= MAX_PER_FEED:
             if not own or deviation <= max(entry.deviation for entry in own.values()):
                 return
-            for each in own:
-                if own[each].is_extra:
-                    del self._entries[each]
+            for own_finding in own:
+                if own[own_finding].is_extra:
+                    del self._entries[own_finding]
         self._entries[finding] = _Entry(now + ALERT_S[finding.verdict], deviation, is_extra)
 
     def current(self, now: float) -> list[Finding]:

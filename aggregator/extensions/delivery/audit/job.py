@@ -167,8 +167,8 @@ class FeedAuditWork(Work[Any]):
     ) -> None:
         record = self.witness.record
         waiting = Counter[Address]()
-        for (feed, _), each in self._suspects.items():
-            waiting[feed] += len(each.values)
+        for (feed, _), kept_suspect in self._suspects.items():
+            waiting[feed] += len(kept_suspect.values)
         total = waiting.total()
         dropped = dict.fromkeys(self.logs.skipped)
         for identity, event in events:

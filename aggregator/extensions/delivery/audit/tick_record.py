@@ -268,4 +268,4 @@ class TickRecord:
             return signed is None and (run, time) not in self._keyed
         # The stream stalled. If the bus worked before and after the tick, the attestations would have arrived too.
         around = (self._ticks.get((run, time + step * run.interval_s)) for step in (-1, 0, 1))
-        return not all(each is not None and each.is_observed for each in around)
+        return not all(neighbour is not None and neighbour.is_observed for neighbour in around)

@@ -82,13 +82,13 @@ class DueStarts:
         has_any = False
         for schedule in schedules:
             known = self.by_schedule.pop(schedule, {})
-            found = {occurrence: start for occurrence, start in known.items() if start.progress.is_in_flight}
+            starts = {occurrence: start for occurrence, start in known.items() if start.progress.is_in_flight}
             if (occurrence := due_at.get(schedule)) is not None:
-                found[occurrence] = known.get(occurrence) or DueStart(
+                starts[occurrence] = known.get(occurrence) or DueStart(
                     occurrence, RetryState(now, SCHEDULE_RETRY_POLICY)
                 )
-            if found:
-                self.by_schedule[schedule] = found
+            if starts:
+                self.by_schedule[schedule] = starts
                 has_any = True
         return has_any
 

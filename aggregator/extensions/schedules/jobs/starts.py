@@ -355,19 +355,19 @@ class StartWork(Work[DueStart]):
                 else 0
             )
             addresses = [overview.schedule for overview in batch]
-            found = (
+            overviews = (
                 await retry_forever(partial(self.schedules.read_overviews, addresses), what="schedules")
                 if addresses
                 else ()
             )
-            self._retry_changed(found)
-            for overview in found:
+            self._retry_changed(overviews)
+            for overview in overviews:
                 if overview.schedule in self.timed:
                     before = self.timed[overview.schedule]
                     self.timed[overview.schedule] = replace(overview, is_registered=before.is_registered)
             due = [
                 Occurrence(overview.schedule, overview.due_at)
-                for overview in found
+                for overview in overviews
                 if overview.due_at is not None
             ]
             if self.starts.update_timed_occurrences([*addresses, *idle, *skipping], due, self.now):

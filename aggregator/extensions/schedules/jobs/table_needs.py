@@ -80,7 +80,11 @@ class ScheduleNeeds:
                 log.info("a scheduled workflow could not be read", creator=str(key[0]), detail=str(error))
             known[key] = _Known(counts[key[1]], loop_time(), loop_time() + ttl_s, needs)
         streaming = self.find_streaming()
-        served = {(each.creator, each.workflow) for each in self.overviews() if each.schedule in streaming}
+        served = {
+            (overview.creator, overview.workflow)
+            for overview in self.overviews()
+            if overview.schedule in streaming
+        }
         return [
             need._replace(is_idle=key not in served) for key, entry in known.items() for need in entry.needs
         ]

@@ -483,14 +483,18 @@ class Oracle:
         slot = signed.slot.observation_slot
         count = stream_value_count(signed.result)
         observed = [
-            min(stream_value_count(each.observation.value) + 1, slot.tick)
-            for each in self._observations[slot]
+            min(stream_value_count(observed_message.observation.value) + 1, slot.tick)
+            for observed_message in self._observations[slot]
         ]
         earlier = (
-            each for tick in range(1, slot.tick) for each in self._attestations[slot.at_tick(Tick(tick))]
+            attestation
+            for tick in range(1, slot.tick)
+            for attestation in self._attestations[slot.at_tick(Tick(tick))]
         )
         is_in_range = bool(observed) and min(observed) <= count <= max(observed)
-        return is_in_range or any(stream_value_count(each.result) + 1 == count for each in earlier)
+        return is_in_range or any(
+            stream_value_count(attestation.result) + 1 == count for attestation in earlier
+        )
 
     def _check_alarm_result(
         self,

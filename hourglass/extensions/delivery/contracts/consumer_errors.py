@@ -133,9 +133,11 @@ def _classify_consumer_error(reason: bytes) -> RefusalOutcome:
     name, _ = decode_bundled_error(reason) or ("", ())
     # These errors of `Deliveries` can only come from a consumer that re-entered it, so they say nothing about this
     # delivery.
-    found = OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN)
+    outcome = OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN)
     return (
-        RefusalOutcome.TRY_AGAIN if found in (RefusalOutcome.DELIVERED, RefusalOutcome.MISCOUNTED) else found
+        RefusalOutcome.TRY_AGAIN
+        if outcome in (RefusalOutcome.DELIVERED, RefusalOutcome.MISCOUNTED)
+        else outcome
     )
 
 
@@ -170,14 +172,14 @@ async def estimate_delivery_gas(
     }
     try:
         at = "pending" if after_pool else "latest"
-        found = await chain.rpc.request("eth_estimateGas", transaction, at)
+        estimate = await chain.rpc.request("eth_estimateGas", transaction, at)
     except RpcRefusedError as error:
         if error.is_revert:
             return decode_delivery_revert(error.data)
         detail = f"{mask_url(chain.rpc.url)} on eth_estimateGas: {error}"
         raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
     try:
-        return int(found, 16)
+        return int(estimate, 16)
     except (TypeError, ValueError) as error:
         detail = f"{mask_url(chain.rpc.url)} returned an invalid response to eth_estimateGas."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error

@@ -19,13 +19,13 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, Phase
 
 async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliveries:
     """Return a client for `chain.deliveries`. Raises `ConfigError(INVALID_CONFIG)` if that setting is absent."""
-    found = await open_deliveries(chain, config)
-    if found is None:
+    deliveries = await open_deliveries(chain, config)
+    if deliveries is None:
         raise invalid_config_error(
             "The workflow delivers results, but the network file does not set `chain.deliveries`. "
             "`hourglass deploy deliveries` deploys that contract."
         )
-    return found
+    return deliveries
 
 
 async def deliveries_client_or_none(
@@ -77,13 +77,13 @@ async def reports_client_or_none(
 
     Raises `ConfigError(INVALID_CONFIG)` if the setting is absent and the workflow has cross-chain consumers.
     """
-    found = await open_reports(chain, config)
-    if found is None and definition.remote_consumers:
+    reports = await open_reports(chain, config)
+    if reports is None and definition.remote_consumers:
         raise invalid_config_error(
             "The workflow delivers results on another chain, but the network file does not set `chain.reports`. "
             "`hourglass deploy reports` deploys that contract."
         )
-    return found
+    return reports
 
 
 async def set_remote_consumers(

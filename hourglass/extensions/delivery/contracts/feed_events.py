@@ -98,9 +98,9 @@ def values_in(proof: StreamProof) -> set[FeedValue]:
         price = int.from_bytes(word_of(signed.value), signed=True)
         return {FeedValue(price, signed.time, is_hash=len(signed.value) != WORD_BYTES)}
     return {
-        FeedValue(each.value, signed.time, each.id, confidence)
-        for each in proof.keyed
-        for confidence in (each.confidence, None)
+        FeedValue(keyed.value, signed.time, keyed.id, confidence)
+        for keyed in proof.keyed
+        for confidence in (keyed.confidence, None)
     }
 
 
@@ -127,9 +127,9 @@ async def read_versions(chain: Chain, source: FeedSource) -> list[RegisteredWork
     """Return the versions of a stream's workflow, oldest first. Raises ChainError."""
     versions: list[RegisteredWorkflow] = []
     while len(versions) < MAX_VERSIONS and (
-        found := await chain.workflow(source.workflow_id(len(versions) + 1))
+        version := await chain.workflow(source.workflow_id(len(versions) + 1))
     ):
-        versions.append(found)
+        versions.append(version)
     return versions
 
 

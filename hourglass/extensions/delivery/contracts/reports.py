@@ -71,8 +71,8 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
         """Return the consumer on `chain_id` that currently receives the phase's results, or None."""
-        found = await self.read_one("consumerOf", workflow_id, phase_index, chain_id)
-        account, gas_limit, _, confirmations = found
+        registration = await self.read_one("consumerOf", workflow_id, phase_index, chain_id)
+        account, gas_limit, _, confirmations = registration
         return decode_consumer(account, gas_limit, chain_id, confirmations)
 
     async def consumer_registration(
@@ -81,8 +81,8 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
         """Return the consumer's address and the time at which the consumer was set. The answer may be a few seconds
         old.
         """
-        found = await self._recent.read_one(self, "consumerOf", workflow_id, phase_index, chain_id)
-        account, _, named_at, _ = found
+        registration = await self._recent.read_one(self, "consumerOf", workflow_id, phase_index, chain_id)
+        account, _, named_at, _ = registration
         return ConsumerRegistration(account, named_at)
 
     async def destinations_of(self, workflow_id: WorkflowId, *later: WorkflowId) -> set[ChainId]:

@@ -154,21 +154,21 @@ async def _read_guarded_price(chain: Chain, feed: Address, offered: TimedPrice) 
             (read("stored"), read("withinBounds", price), read("payloadHash"))
         )
         rejected_at = 0 if time else await read("rejectedAt")
-    found = FeedPrices(
+    prices = FeedPrices(
         {SINGLE: TimedPrice(answer, time)}, payload_hash, frozenset(() if is_allowed else [SINGLE])
     )
-    return _with_halts(found, {SINGLE: offered}, {SINGLE: rejected_at})
+    return _with_halts(prices, {SINGLE: offered}, {SINGLE: rejected_at})
 
 
 def _with_halts(
-    found: FeedPrices, offered: Mapping[bytes, TimedPrice], rejected_at: Mapping[bytes, int]
+    prices: FeedPrices, offered: Mapping[bytes, TimedPrice], rejected_at: Mapping[bytes, int]
 ) -> FeedPrices:
     """Apply a halting feed's rules: a price beyond the bounds halts a stored one, and only a later price ends that."""
-    halting = frozenset(id for id in found.out_of_bounds if found.stored[id].time)
+    halting = frozenset(id for id in prices.out_of_bounds if prices.stored[id].time)
     halted = frozenset(id for id, time in rejected_at.items() if time)
     outdated = {id for id in halted if offered[id].time <= rejected_at[id]}
     return replace(
-        found, out_of_bounds=(found.out_of_bounds - halting) | outdated, halted=halted, halting=halting
+        prices, out_of_bounds=(prices.out_of_bounds - halting) | outdated, halted=halted, halting=halting
     )
 
 

@@ -95,7 +95,7 @@ class TrustPolicy(DeployedContract):
     async def state(self) -> PolicyState:
         """Read the policy's rules, accounts and definitions."""
         avs, sets, *limits = await self.read_one("rules")
-        rules = PolicyRules(avs, tuple(OperatorSetId(*each) for each in sets), *limits)
+        rules = PolicyRules(avs, tuple(OperatorSetId(*operator_set) for operator_set in sets), *limits)
         # `pending` comes first, so that a proposal that is admitted between the reads is not missed by both.
         pending, admitted_at = await self.read("pending")
         current, owner, proposer, is_blocked = [

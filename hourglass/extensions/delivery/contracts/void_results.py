@@ -69,17 +69,21 @@ class Response:
         """Return a delivery for the same need that the operators had not seen, given the deliveries in order."""
         execution_id = self.arguments.execution_id
         index = self.arguments.phase_index
-        others = [each for each in deliveries if each.execution != execution_id and each.phase == index]
+        others = [
+            delivery
+            for delivery in deliveries
+            if delivery.execution != execution_id and delivery.phase == index
+        ]
         if not others or not is_response(self.workflow.definition, self.arguments.result):
             return None
         first_unseen = await self._find_first_unseen()
-        candidates = [each for each in others if each.block >= first_unseen]
-        earlier = [each for each in others if each.block < first_unseen]
+        candidates = [delivery for delivery in others if delivery.block >= first_unseen]
+        earlier = [delivery for delivery in others if delivery.block < first_unseen]
         if earlier and await self._was_missed_by_alarm(earlier[-1].block):
             candidates.insert(0, earlier[-1])
-        for each in candidates[:MAX_COMPARED]:
-            if await self._serves_same_need(each):
-                return each
+        for candidate in candidates[:MAX_COMPARED]:
+            if await self._serves_same_need(candidate):
+                return candidate
         return None
 
     async def _find_first_unseen(self) -> int:

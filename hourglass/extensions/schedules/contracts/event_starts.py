@@ -112,10 +112,13 @@ class EventStart:
         at = EventPosition(block.number, block.hash, block.timestamp, log_index=0)
         return at, (await self.chain.head()).timestamp
 
-    async def _find_need(self, found: Sequence[FoundRun], event_time: int, now: int) -> Need:
+    async def _find_need(self, found_runs: Sequence[FoundRun], event_time: int, now: int) -> Need:
         event = self._event
         facts = EventFacts(
-            event_time, event.topics, max_start_delay_s(event.topics), [found_run.run for found_run in found]
+            event_time,
+            event.topics,
+            max_start_delay_s(event.topics),
+            [found_run.run for found_run in found_runs],
         )
         need = find_need(facts, now)
         if need.step in (Step.WAIT, Step.NOTHING, Step.DISMISSED) or not (
@@ -151,14 +154,14 @@ class EventStart:
         return replace(PENDING, check_in_s=need.not_before - now) if now < need.not_before else None
 
     async def _check_objections(
-        self, ready: Prepared, found: Sequence[FoundRun], need: Need, at: EventPosition, now: int
+        self, ready: Prepared, found_runs: Sequence[FoundRun], need: Need, at: EventPosition, now: int
     ) -> Prepared:
         """Return the call to send, unless there is an objection."""
         # Some checks search logs, so an event that waits for money does not repeat them.
         if isinstance(ready, StartRejection):
             return ready
         reason = need.reason or Reason.RETRY_REFUSED
-        earlier = [found_run.view for found_run in found if found_run.run.results]
+        earlier = [found_run.view for found_run in found_runs if found_run.run.results]
         if self.accounts is None:
             detail = f"{need.detail} This aggregator cannot resume it without `chain.deliveries`."
             return StartRejection(reason, detail, is_over=True, is_abandoned=True) if earlier else ready
@@ -211,10 +214,10 @@ class EventStart:
             )
         return ready if isinstance(ready, StartRejection) and ready.is_over else await self.check_first(ready)
 
-    async def _restart_overdue(self, found: Sequence[FoundRun]) -> Prepared:
+    async def _restart_overdue(self, found_runs: Sequence[FoundRun]) -> Prepared:
         """Restart the overdue execution of a third party's schedule, whose timeout an aggregator may never pay for."""
-        running = found[-1]
-        paid = sum(found_run.run.is_sponsored for found_run in found)
+        running = found_runs[-1]
+        paid = sum(found_run.run.is_sponsored for found_run in found_runs)
         shortest_s = min(phase.timeout_s for phase in running.version.definition.phases)
         age_s = running.view.as_of - running.view.started_at
         if paid >= MAX_FAILED_EXECUTIONS or age_s <= max(shortest_s, wait_after_failures_s(paid) - 1):
@@ -229,9 +232,9 @@ class EventStart:
             return PENDING
         return await self.check_first(replace(ready, restarted=running.view.execution_id))
 
-    async def _replace_strangers(self, found: Sequence[FoundRun]) -> Prepared:
+    async def _replace_strangers(self, found_runs: Sequence[FoundRun]) -> Prepared:
         """Replace a third party's execution if it is overdue, or has a stream, which operators refuse to run for it."""
-        *earlier, running = found
+        *earlier, running = found_runs
         if any(found_run.run.is_sponsored for found_run in earlier):
             at, now = await self._read_times()
             if (await self._find_need(earlier, at.time, now)).step is Step.LOST:

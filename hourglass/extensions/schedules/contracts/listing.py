@@ -72,12 +72,12 @@ class ScheduleList:
 
     async def poll(self) -> tuple[ScheduleOverview, ...]:
         """Refresh the tracked schedules and return them, highest priority first. Raises `ChainError`."""
-        found = [
+        candidates = [
             address
             for address in await self.candidates()
             if self._poll_count >= self._unreadable.get(address, 0)
         ]
-        self._tracked |= await self._read_states(list(dict.fromkeys([*self._tracked, *found])))
+        self._tracked |= await self._read_states(list(dict.fromkeys([*self._tracked, *candidates])))
         await self._check_workflows()
         self._poll_count += 1
         known = [

@@ -163,5 +163,5 @@ class ContractLists(DeployedContract):
                 break
 
 
-def _nonzero_addresses(found: Sequence[Address]) -> list[Address]:
-    return [address for address in found if address != ZERO_ADDRESS]
+def _nonzero_addresses(addresses: Sequence[Address]) -> list[Address]:
+    return [address for address in addresses if address != ZERO_ADDRESS]

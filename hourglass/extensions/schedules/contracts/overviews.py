@@ -85,16 +85,16 @@ def apply_funding(overview: ScheduleOverview, funding: Funding | None) -> Schedu
 
 def share_balances(overviews: Iterable[ScheduleOverview]) -> list[ScheduleOverview]:
     """Correct the forecasts of sponsored schedules for the other schedules that spend the same balance."""
-    found = list(overviews)
+    listed = list(overviews)
     demands = dict[Address, list[Demand]]()
-    for overview in found:
+    for overview in listed:
         if overview.demand is not None and overview.is_active:
             demands.setdefault(overview.owner, []).append(overview.demand)
     return [
         BalancePayer(overview, overview.sponsor).share(shared)
         if overview.sponsor and overview.demand and len(shared := demands.get(overview.owner, [])) > 1
         else overview
-        for overview in found
+        for overview in listed
     ]
 
 

@@ -87,12 +87,12 @@ def describe_schedule(
 
     `refusal` is the contract error that prevents a start, if any. `before` is the latest skipped or missed occurrence.
     """
-    found = _describe_state(schedule, now, due, refusal, before)
-    if not is_deposit_low(schedule, now) or found.cause is not None:
-        return found
+    status = _describe_state(schedule, now, due, refusal, before)
+    if not is_deposit_low(schedule, now) or status.cause is not None:
+        return status
     payer = payer_of(schedule)
     return ScheduleStatus(
-        f"{found.sentence} {payer.describe_funds()} lasts until about {format_time(schedule.lasts_until or now)}.",
+        f"{status.sentence} {payer.describe_funds()} lasts until about {format_time(schedule.lasts_until or now)}.",
         Reason.SCHEDULE_RUNS_DRY,
         payer.describe_top_up(),
     )
@@ -131,9 +131,11 @@ def _describe_state(
     if not refusal and not schedule.is_registered:
         refusal = f"NoWorkflow({schedule.creator}, {schedule.workflow})"
     if refusal := refusal or (foresee_obstacle(schedule) if due is None else schedule.obstacle):
-        found = explain_contract_error(refusal, schedule)
+        explanation = explain_contract_error(refusal, schedule)
         problem = "cannot start executions" if due is None else f"has not started {due}"
-        return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
+        return ScheduleStatus(
+            f"{name} {problem}: {explanation.sentence}.", explanation.cause, explanation.advice
+        )
     if lack := payer_of(schedule).explain_lack_of_funds():
         problem, reason, advice = lack
         return ScheduleStatus(f"{name} {problem}.", reason, advice)

@@ -100,7 +100,11 @@ class DeliveryReader:
                     by_chain[delivery.chain_id].append(delivery)
         for chain_id, wanted in by_chain.items():
             try:
-                if needed := [each for each in wanted if each.result or await self._starts_workflow(each)]:
+                if needed := [
+                    candidate
+                    for candidate in wanted
+                    if candidate.result or await self._starts_workflow(candidate)
+                ]:
                     deliveries += await self._add_receipts(chain_id, needed)
             except ChainError as error:
                 self._note_failure(chain_id, wanted, error)
@@ -193,21 +197,21 @@ class DeliveryReader:
             _decode_receipt,
             lambda execution, receipts: phases[execution] <= {receipt.phase for receipt in receipts},
         )
-        found = []
+        deliveries = []
         for delivery in wanted:
             execution = delivery.execution.start.execution
             receipt = next((own for own in trails[execution].items if own.phase == delivery.phase), None)
             if receipt is None:
-                found.append(delivery)
+                deliveries.append(delivery)
                 continue
             if receipt.block > window.head.number - REORG_DEPTH:
                 self.unsettled.add(execution)
-            found.append(
+            deliveries.append(
                 replace(
                     delivery, consumer=receipt.consumer, state=DeliveryState.DELIVERED, block=receipt.block
                 )
             )
-        return found
+        return deliveries
 
     async def _list_contracts(
         self, window: Window, current: Address, wanted: Sequence[Delivery]
@@ -228,27 +232,34 @@ class DeliveryReader:
 
         `dismissed` has the keys of those whose events are dismissed, and `urgent` of those that are examined first.
         """
-        known = [each for each in pending if each.execution.start.execution not in self.unread]
+        known = [candidate for candidate in pending if candidate.execution.start.execution not in self.unread]
         voids = await self._ask_forwarders(known)
         turns = []
-        for each in known:
-            if voids.get(each.key):
-                self._record(each, Fate(DeliveryState.VOID))
-            elif voids.get(each.key) is False and (expiry := await self._examiner.find_expiry(each)):
-                self._record(each, Fate(DeliveryState.LOST, expiry))
-            elif self._needs_turn(each, each.key in dismissed and each.key not in urgent):
-                finding = self._finding_of(each)
-                rank = each.key not in urgent, finding.examined_at if finding else -1, not each.is_open_call
-                turns.append((rank, each))
-        for _, each in sorted(turns, key=lambda turn: turn[0])[:MAX_EXAMINED]:
+        for delivery in known:
+            if voids.get(delivery.key):
+                self._record(delivery, Fate(DeliveryState.VOID))
+            elif voids.get(delivery.key) is False and (expiry := await self._examiner.find_expiry(delivery)):
+                self._record(delivery, Fate(DeliveryState.LOST, expiry))
+            elif self._needs_turn(delivery, delivery.key in dismissed and delivery.key not in urgent):
+                finding = self._finding_of(delivery)
+                rank = (
+                    delivery.key not in urgent,
+                    finding.examined_at if finding else -1,
+                    not delivery.is_open_call,
+                )
+                turns.append((rank, delivery))
+        for _, delivery in sorted(turns, key=lambda turn: turn[0])[:MAX_EXAMINED]:
             try:
-                finding = self._record(each, await self._examiner.examine(each))
+                finding = self._record(delivery, await self._examiner.examine(delivery))
             except ChainError as error:
-                self._note_failure(each.chain_id, [each], error)
+                self._note_failure(delivery.chain_id, [delivery], error)
             else:
                 # On disk, it lets the runs of a command take turns as the readings of one process do.
-                self.memory.remember(self.window, f"finding for {each.key}", finding.to_json())
-        return [self._apply_finding(each, each.key in dismissed) for each in pending]
+                self.memory.remember(self.window, f"finding for {delivery.key}", finding.to_json())
+        return [
+            self._apply_finding(pending_delivery, pending_delivery.key in dismissed)
+            for pending_delivery in pending
+        ]
 
     def _needs_turn(self, delivery: Delivery, is_dismissed: bool) -> bool:
         finding = self._finding_of(delivery)
@@ -288,23 +299,23 @@ class DeliveryReader:
         """Return whether each call that can expire is void, in few requests. An old forwarder cannot say."""
         by_chain = defaultdict[ChainId, list[tuple[Delivery, ViewCall]]](list)
         answers = dict[str, bool]()
-        for each in pending:
-            if each.consumer and holds_calls(each.result) and not is_owed(each.result):
-                arguments = each.result, await self._examiner.read_start(each), each.phase
+        for delivery in pending:
+            if delivery.consumer and holds_calls(delivery.result) and not is_owed(delivery.result):
+                arguments = delivery.result, await self._examiner.read_start(delivery), delivery.phase
                 data = load_contract(RESULT_FORWARDER).encode_call("isVoidInPhase", *arguments)
-                for forwarder in dict.fromkeys((each.consumer, each.original or each.consumer)):
-                    by_chain[each.chain_id].append((each, (forwarder, data)))
+                for forwarder in dict.fromkeys((delivery.consumer, delivery.original or delivery.consumer)):
+                    by_chain[delivery.chain_id].append((delivery, (forwarder, data)))
         for chain_id, asked in by_chain.items():
             try:
                 for batch in _split(asked):
                     words = await (await self.window_of(chain_id)).chain.call_views(
                         [call for _, call in batch]
                     )
-                    for (each, _), word in zip(batch, words, strict=True):
+                    for (delivery, _), word in zip(batch, words, strict=True):
                         if word is not None:
-                            answers[each.key] = answers.get(each.key) or any(word)
+                            answers[delivery.key] = answers.get(delivery.key) or any(word)
             except ChainError as error:
-                self._note_failure(chain_id, [each for each, _ in asked], error)
+                self._note_failure(chain_id, [affected for affected, _ in asked], error)
         return answers
 
 

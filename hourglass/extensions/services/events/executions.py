@@ -61,7 +61,7 @@ class ExecutionReader:
         )
         executions = {}
         throttle = LoopThrottle()
-        for start, version in (each for each in own if each[0].execution not in self.unread):
+        for start, version in (pair for pair in own if pair[0].execution not in self.unread):
             trail = trails[start.execution]
             state = None
             try:
@@ -136,7 +136,7 @@ class ExecutionReader:
         }
         if len(checked) == len(group.logs):
             return sorted(checked)
-        return [await self.read_index(each.log) if claims else None for each in group.logs]
+        return [await self.read_index(matched.log) if claims else None for matched in group.logs]
 
     async def read_index(self, log: TriggerLog) -> int:
         """Return a log's position in its transaction. Raises LookupsSpentError."""
@@ -187,11 +187,11 @@ async def read_event(window: Window, history: EventHistory) -> StartingEvent:
     """Return an event in the form in which its schedule starts it. Raises ChainError."""
     logs = await read_receipt(window, history.log)
     schedule = history.schedule
-    index = [each.log_index for each in logs].index(history.log.log_index)
+    index = [receipt_log.log_index for receipt_log in logs].index(history.log.log_index)
     log = logs[index]
     topics = logs[index].topics
     if is_phase_result_log(schedule.topics):
-        topics += tuple(each or bytes(WORD_BYTES) for each in schedule.topics[LOGGED_TOPIC_COUNT:])
+        topics += tuple(topic or bytes(WORD_BYTES) for topic in schedule.topics[LOGGED_TOPIC_COUNT:])
     return StartingEvent(log.emitter, history.log.transaction, index, topics, log.data)
 
 

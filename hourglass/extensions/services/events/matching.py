@@ -103,8 +103,8 @@ class EventMatcher:
 
     async def find(self, schedules: Sequence[ScheduleOverview]) -> Matches:
         """Return the events of these event schedules."""
-        awaited = [each.awaits for each in schedules if each.awaits]
-        addresses = tuple(sorted(each.address for each in awaited))
+        awaited = [overview.awaits for overview in schedules if overview.awaits]
+        addresses = tuple(sorted(event_schedule.address for event_schedule in awaited))
         initiators = tuple(map(_as_topic, (*addresses, self.latest.creator)))
         topics = load_contract(MACHINE).event_topic("WorkflowExecutionStarted"), None, None, initiators
         starts = await self._search(self.window.chain.state_machine, topics, _decode_start)
@@ -113,25 +113,28 @@ class EventMatcher:
         # With narrow ranges, one scan serves all of the network's contracts, but no schedule and no event's emitter.
         with further_budget():
             records = await self._search(addresses, (kinds,), _decode_schedule_log)
-        changes = [each for each in records if isinstance(each, ScheduleChange)]
+        changes = [record for record in records if isinstance(record, ScheduleChange)]
         # Without its executions and its dismissal, an event would seem to be lost.
         first = max(self._cut_at, default=self.first)
         periods = await self._find_periods(schedules, changes)
         logs = dict[TriggerLog, MatchedLog]()
-        live = [each for each in awaited if periods[each.address]]
+        live = [event_schedule for event_schedule in awaited if periods[event_schedule.address]]
         for schedule in live:
             with further_budget():
                 own = await self._find_logs(
                     schedule, periods[schedule.address], first, searches.MAX_LOGS // len(live)
                 )
             for log in own:
-                period = next((each for each in periods[schedule.address] if each.contains(*log[:2])), None)
+                period = next(
+                    (candidate for candidate in periods[schedule.address] if candidate.contains(*log[:2])),
+                    None,
+                )
                 # A schedule and its successor overlap during a replacement.
                 if period is not None and (period.is_open or log not in logs):
                     logs[log] = MatchedLog(log, schedule, period.is_open)
         return Matches(
-            group_events(sorted(logs.values(), key=lambda each: each.log[:2]), starts),
-            {each.execution: each for each in records if isinstance(each, Starter)},
+            group_events(sorted(logs.values(), key=lambda matched: matched.log[:2]), starts),
+            {record.execution: record for record in records if isinstance(record, Starter)},
             {address: position for address, position in dict(dismissals).items() if position},
             max(self._cut_at, default=None),
         )
@@ -164,14 +167,14 @@ class EventMatcher:
     ) -> dict[Address, list[Period]]:
         """Return each schedule's periods that reach into the account, given the changes in the account's time."""
         periods = {
-            each.schedule: [Period(each.awaits.since)] if each.is_active else []
-            for each in schedules
-            if each.awaits
+            overview.schedule: [Period(overview.awaits.since)] if overview.is_active else []
+            for overview in schedules
+            if overview.awaits
         }
         since = {
-            each.schedule: each.awaits.since
-            for each in schedules
-            if each.awaits and (not each.is_active or each.awaits.since > self.first)
+            overview.schedule: overview.awaits.since
+            for overview in schedules
+            if overview.awaits and (not overview.is_active or overview.awaits.since > self.first)
         }
         changed = tuple(sorted({change.schedule for change in changes}.intersection(since)))
         if not changed:
@@ -189,7 +192,7 @@ class EventMatcher:
         for address in changed if not self._cut_at[gaps:] else ():
             own = [change for change in changes if change.schedule == address]
             periods[address] = [
-                each for each in find_periods(own, since[address]) if each.end[0] >= self.first
+                period for period in find_periods(own, since[address]) if period.end[0] >= self.first
             ]
         return periods
 
@@ -271,7 +274,9 @@ class EventMatcher:
                 lambda log: fields_of(MACHINE, log)["name"],
                 await machine.start_block(),
             )
-            if (name := next((each for each in names if keccak(each.encode()) == wanted), None)) is None:
+            if (
+                name := next((candidate for candidate in names if keccak(candidate.encode()) == wanted), None)
+            ) is None:
                 # Any of the results may be missing.
                 self._cut_at[gaps:] = [self.window.head.number + 1] * bool(self._cut_at[gaps:])
                 return []

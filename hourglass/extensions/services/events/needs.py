@@ -70,7 +70,7 @@ class NeedReader:
 
     async def prepare(self, histories: Sequence[EventHistory]) -> None:
         """Date the events that have failed or have not started, as exactly as their outcomes require."""
-        blocks = sorted({each.log.block for each in histories if not _is_plain(each)})
+        blocks = sorted({history.log.block for history in histories if not _is_plain(history)})
         if not blocks:
             return
         now = self.window.head.timestamp
@@ -129,9 +129,13 @@ class NeedReader:
             0 if _is_plain(history) else await read_event_life_s(self.window.chain, self.latest, topics, time)
         )
         executions = tuple(
-            [each for each in history.executions if await self._counts(each, log.block, life_s)]
+            [
+                execution
+                for execution in history.executions
+                if await self._counts(execution, log.block, life_s)
+            ]
         )
-        runs = [each.run for each in executions if not each.is_manual]
+        runs = [execution.run for execution in executions if not execution.is_manual]
         need = find_need(
             EventFacts(time, topics, life_s, runs, history.is_dismissed, history.is_watched), now
         )
@@ -141,7 +145,7 @@ class NeedReader:
         if may_be_rejected and (rejected := await self.upstream.find_need(history)):
             need = rejected
             runs = []
-            executions = tuple(each for each in executions if each.is_manual)
+            executions = tuple(execution for execution in executions if execution.is_manual)
         history = replace(history, executions=executions)
         is_retryable = now - time <= max_retry_delay_s(topics, life_s) and self._has_open_schedule(executions)
         if runs and not _is_plain(history) and await self._is_of_first_release(history.schedule.address):
@@ -243,21 +247,26 @@ class NeedReader:
         leaves = awaited_conditions(definition.phases[index].trigger_condition)
         source = self.window.chain.chain_id
         awaited = {
-            (each.phase_index, each.chain_id or source)
-            for each in leaves
-            if isinstance(each, ResultDelivered)
+            (leaf.phase_index, leaf.chain_id or source)
+            for leaf in leaves
+            if isinstance(leaf, ResultDelivered)
         }
         # The condition is judged as if every result had been delivered at once.
         gate = Gate(execution.state, definition, index, dict.fromkeys(execution.run.results, 0))
         if not awaited or not gate.has_expired or started is None or gate.holds is False:
             return False
-        for each in deliveries:
-            is_awaited = each.execution.start == execution.start and (each.phase, each.chain_id) in awaited
-            if not is_awaited or each.state is DeliveryState.VOID:
+        for delivery in deliveries:
+            is_awaited = (
+                delivery.execution.start == execution.start and (delivery.phase, delivery.chain_id) in awaited
+            )
+            if not is_awaited or delivery.state is DeliveryState.VOID:
                 continue
-            if gate.holds or each.block is None:
+            if gate.holds or delivery.block is None:
                 return True
-            if await (await self.deliveries.window_of(each.chain_id)).time_of(each.block) > started.deadline:
+            if (
+                await (await self.deliveries.window_of(delivery.chain_id)).time_of(delivery.block)
+                > started.deadline
+            ):
                 return True
         return False
 
@@ -291,10 +300,16 @@ def _is_plain(history: EventHistory) -> bool:
     """Return True if the event's age cannot matter, because its schedule's executions have missed nothing."""
     executions = history.executions
     return (
-        any(not each.is_manual for each in executions)
+        any(not execution.is_manual for execution in executions)
         and all(
-            (each.is_sponsored or each.run.results) and not has_miss(each) and not each.is_cancelled
-            for each in executions
+            (execution.is_sponsored or execution.run.results)
+            and not has_miss(execution)
+            and not execution.is_cancelled
+            for execution in executions
         )
-        and all(each.state is DeliveryState.DELIVERED for each in history.deliveries if each.is_expected)
+        and all(
+            delivery.state is DeliveryState.DELIVERED
+            for delivery in history.deliveries
+            if delivery.is_expected
+        )
     )

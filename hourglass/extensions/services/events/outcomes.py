@@ -150,14 +150,18 @@ def _open_deliveries(history: EventHistory) -> list[Delivery]:
 def _find_failure_by_hand(history: EventHistory) -> tuple[Reason, str] | None:
     """Return why the creator's latest execution has not served an event that was dismissed before it started."""
     assert history.dismissed_at is not None
-    later = [each for each in history.executions if each.is_manual and each.start[:2] > history.dismissed_at]
+    later = [
+        execution
+        for execution in history.executions
+        if execution.is_manual and execution.start[:2] > history.dismissed_at
+    ]
     if not later or history.is_unread or (latest := later[-1]).is_cancelled:
         return None
     if missed := find_missed_phases(latest.run):
         is_permanent = latest.causes[missed[0]] is MissCause.PERMANENT
         reason = Reason.PERMANENT_ERROR if is_permanent else Reason.QUORUM_NOT_REACHED
         return reason, f"Phase {latest.name_of(missed[0])!r} of execution {latest.label} got no result."
-    own = (each for each in _open_deliveries(history) if each.execution.start == latest.start)
+    own = (delivery for delivery in _open_deliveries(history) if delivery.execution.start == latest.start)
     return next(filter(None, map(_describe_delivery, own)), None)
 
 
@@ -208,8 +212,8 @@ def _is_finished(execution: EventExecution) -> bool:
 
 def _is_served_by_hand(history: EventHistory) -> bool:
     return any(
-        each.is_manual and _is_finished(each) and not _find_wrong_skips(history, each)
-        for each in history.executions
+        execution.is_manual and _is_finished(execution) and not _find_wrong_skips(history, execution)
+        for execution in history.executions
     )
 
 
@@ -263,7 +267,9 @@ def _describe_delivery(delivery: Delivery) -> tuple[Reason, str] | None:
 def _find_overdue_phases(history: EventHistory, now: int) -> Iterator[tuple[Reason, str]]:
     """Yield the attempts that are open long after their deadlines, as aggregators leave them during an outage."""
     for execution in (
-        each for each in history.executions if each.is_running and not history.is_refused(each)
+        candidate
+        for candidate in history.executions
+        if candidate.is_running and not history.is_refused(candidate)
     ):
         for index in execution.state.open_phases:
             if (started := execution.state.phase(index).started) and now > started.deadline + GRACE_S:
@@ -272,19 +278,20 @@ def _find_overdue_phases(history: EventHistory, now: int) -> Iterator[tuple[Reas
 
 
 def _has_acted(history: EventHistory) -> bool:
-    if any(each.state is DeliveryState.DELIVERED for each in history.deliveries):
+    if any(delivery.state is DeliveryState.DELIVERED for delivery in history.deliveries):
         return True
-    if any(each.is_expected for each in history.deliveries):
+    if any(delivery.is_expected for delivery in history.deliveries):
         return False
     if any(
-        each.version.definition.phases[index].is_stream
-        for each in history.executions
-        for index in each.run.results
+        execution.version.definition.phases[index].is_stream
+        for execution in history.executions
+        for index in execution.run.results
     ):
         return True
     # Without a consumer, whoever reads the execution most likely reads its last phase.
     return any(
-        not each.consumers and _last_chain(each).intersection(each.payloads) for each in history.executions
+        not execution.consumers and _last_chain(execution).intersection(execution.payloads)
+        for execution in history.executions
     )
 
 
@@ -309,16 +316,17 @@ def _find_harmless_failure(history: EventHistory) -> tuple[Reason, str] | None:
 
 
 def _retry_command(history: EventHistory) -> str:
-    scheduled = [each for each in history.executions if not each.is_manual]
-    lost = (each for each in _open_deliveries(history) if each.state is DeliveryState.LOST)
+    scheduled = [execution for execution in history.executions if not execution.is_manual]
+    lost = (delivery for delivery in _open_deliveries(history) if delivery.state is DeliveryState.LOST)
     has_work = _find_lost_work(history) is not None or any(
-        _may_run_again(each, history.deliveries) for each in lost
+        _may_run_again(delivery, history.deliveries) for delivery in lost
     )
     if scheduled and has_work and history.is_retryable:
         return f"hourglass workflow retry {scheduled[-1].label}"
     # An unrelated execution would repeat the results that have acted, or still can.
     may_repeat = any(
-        each.state is not DeliveryState.LOST or is_owed(each.result) for each in history.deliveries
+        delivery.state is not DeliveryState.LOST or is_owed(delivery.result)
+        for delivery in history.deliveries
     )
     if history.payload is None or may_repeat or history.indirect_effects:
         return ""

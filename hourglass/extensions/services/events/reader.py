@@ -93,14 +93,14 @@ class AccountReader:
         """
         key = latest.creator, latest.definition.name
         memory = self._memories.pop(key, None) or AccountMemory()
-        while sum(each.count_items() for each in self._memories.values()) > MAX_KEPT_ITEMS:
+        while sum(kept.count_items() for kept in self._memories.values()) > MAX_KEPT_ITEMS:
             del self._memories[next(iter(self._memories))]
         self._memories[key] = memory
         memory.begin_reading()
         since = max(_first_day(window.head), window.not_before)
         first = max(window.floor, await window.cache.first_block_at(since, window.head))
         # The active schedules are kept, and then the latest.
-        chosen = sorted(schedules, key=lambda each: each.is_active)[-MAX_SCHEDULES:]
+        chosen = sorted(schedules, key=lambda overview: overview.is_active)[-MAX_SCHEDULES:]
         matches = await EventMatcher(self.sources, window, memory, latest, since, first).find(chosen)
         executions = ExecutionReader(window, memory, latest, matches.starters)
         starts = [start for group in matches.groups for start, _ in group.starts]
@@ -108,7 +108,7 @@ class AccountReader:
         await connections.search(await executions.list_versions(starts))
         deliveries = DeliveryReader(self.sources, window, memory, connections, open_window)
         upstream = UpstreamReader(self.sources, window, memory, latest.creator, first)
-        overviews = {each.schedule: each for each in schedules}
+        overviews = {overview.schedule: overview for overview in schedules}
         needs = NeedReader(
             self.sources,
             window,
@@ -138,7 +138,7 @@ class AccountReader:
         if matches.cut_at is not None:
             cut_at = format_time(await window.time_of(matches.cut_at))
             gaps.append(f"The search for events reached its limit, so those before {cut_at} may be missing.")
-        if any(each.reason is Reason.HEALTH_UNKNOWN for each in entries):
+        if any(entry.reason is Reason.HEALTH_UNKNOWN for entry in entries):
             gaps.append("Some events could not be read in full within the limits of one reading.")
         memory.end_reading()
         named = frozenset(start.execution for start in starts)
@@ -175,16 +175,21 @@ class _Audit:
             if not entries[group]:
                 groups.append(group)
             await self._throttle.pause()
-        found = await self.executions.read(start for group in groups for start, _ in group.starts)
+        executions = await self.executions.read(start for group in groups for start, _ in group.starts)
         # Failures get the lookups first, so that no number of harmless events can hide one.
-        groups.sort(key=lambda group: (_rank(group, found), -group.logs[0].log.block))
+        groups.sort(key=lambda group: (_rank(group, executions), -group.logs[0].log.block))
         groups.sort(key=lambda group: group.logs[0].log.transaction not in self.urgent)
-        counts = Counter(each.log.transaction for group in self.matches.groups for each in group.logs)
-        histories = [each for group in groups for each in await self._open(group, found, counts)]
+        counts = Counter(matched.log.transaction for group in self.matches.groups for matched in group.logs)
+        histories = [
+            event_history for group in groups for event_history in await self._open(group, executions, counts)
+        ]
         histories = await self._add_deliveries(histories)
         await self.needs.prepare(histories)
         histories.sort(
-            key=lambda each: (each.log.transaction not in self.urgent, self.needs.checked_at(each))
+            key=lambda event_history: (
+                event_history.log.transaction not in self.urgent,
+                self.needs.checked_at(event_history),
+            )
         )
         for history in histories:
             self.histories[history.log] = await self._complete(history)
@@ -192,12 +197,14 @@ class _Audit:
         await self._add_examinations()
         await self._add_payloads()
         for group in groups:
-            own = [self.histories[each.log] for each in group.logs]
-            judged = entries[group] = [judge_event(each, self.window.head.timestamp) for each in own]
-            if all(each.outcome in SETTLED for each in judged) and all(map(self._is_settled, own)):
+            own = [self.histories[matched.log] for matched in group.logs]
+            judged = entries[group] = [
+                judge_event(event_history, self.window.head.timestamp) for event_history in own
+            ]
+            if all(entry.outcome in SETTLED for entry in judged) and all(map(self._is_settled, own)):
                 self.memory.put(judged, *self._key_of(group))
             await self._throttle.pause()
-        return sorted(chain.from_iterable(entries.values()), key=lambda each: (each.block, each.log_index))
+        return sorted(chain.from_iterable(entries.values()), key=lambda entry: (entry.block, entry.log_index))
 
     def _key_of(self, group: EventGroup) -> tuple[EventGroup, int]:
         """Return the key of a group's settled entries, which a further start or a phase's first consumer changes."""
@@ -205,18 +212,20 @@ class _Audit:
         return group, sum(connections.count_slots(start.workflow_id) for start, _ in group.starts)
 
     async def _open(
-        self, group: EventGroup, found: dict[ExecutionId, EventExecution], counts: Counter[bytes]
+        self, group: EventGroup, executions_by_id: dict[ExecutionId, EventExecution], counts: Counter[bytes]
     ) -> list[EventHistory]:
         """Return the events of a group, each with its executions."""
         is_unread = any(start.execution in self.executions.unread for start, _ in group.starts)
         try:
-            indices = await self.executions.find_indices(group, found)
+            indices = await self.executions.find_indices(group, executions_by_id)
         except LookupsSpentError:
             indices = [None] * len(group.logs)
             is_unread = True
         histories = []
         for matched, index in zip(group.logs, indices, strict=True):
-            own = (found.get(start.execution) for start, claimed in group.starts if claimed == index)
+            own = (
+                executions_by_id.get(start.execution) for start, claimed in group.starts if claimed == index
+            )
             # Operators refuse an execution that precedes its event, as one can after a reorg.
             executions = tuple(
                 execution
@@ -241,13 +250,17 @@ class _Audit:
 
     async def _add_deliveries(self, histories: Sequence[EventHistory]) -> list[EventHistory]:
         by_execution = defaultdict[ExecutionId, list[Delivery]](list)
-        for delivery in await self.deliveries.find([each for own in histories for each in own.executions]):
+        for delivery in await self.deliveries.find(
+            [execution for own in histories for execution in own.executions]
+        ):
             by_execution[delivery.execution.start.execution].append(delivery)
         return [
             replace(
                 own,
                 deliveries=tuple(
-                    each for run in own.executions for each in by_execution[run.start.execution]
+                    run_delivery
+                    for run in own.executions
+                    for run_delivery in by_execution[run.start.execution]
                 ),
             )
             for own in histories
@@ -268,13 +281,13 @@ class _Audit:
         if not execution.is_strangers_failure:
             execution = await self.executions.add_causes(execution)
         if execution.is_running or (
-            any(each.is_expected for each in history.deliveries) and not execution.causes
+            any(delivery.is_expected for delivery in history.deliveries) and not execution.causes
         ):
             return execution
         consumers = set[PhaseIndex]()
         for index in map(PhaseIndex, range(len(execution.version.definition.phases))):
             connections = await self.deliveries.connections.find(execution, index)
-            if any(each.original for each in connections.values()):
+            if any(connection.original for connection in connections.values()):
                 consumers.add(index)
         return replace(execution, consumers=frozenset(consumers))
 
@@ -284,17 +297,21 @@ class _Audit:
         dismissed = set[str]()
         urgent = set[str]()
         for log, history in self.histories.items():
-            own = [each for each in history.deliveries if each.state is DeliveryState.PENDING]
+            own = [delivery for delivery in history.deliveries if delivery.state is DeliveryState.PENDING]
             is_done = history.need.step is Step.NOTHING and not history.is_dismissed
             # A consumer that was connected later costs a finished event no examination.
-            if not is_done or any(each.is_expected or each.execution.causes for each in own):
+            if not is_done or any(delivery.is_expected or delivery.execution.causes for delivery in own):
                 pending += own
-                dismissed.update(each.key for each in own if _is_given_up(history, each))
-                urgent.update(each.key for each in own if log.transaction in self.urgent)
-        examined = {each.key: each for each in await self.deliveries.examine(pending, dismissed, urgent)}
+                dismissed.update(delivery.key for delivery in own if _is_given_up(history, delivery))
+                urgent.update(delivery.key for delivery in own if log.transaction in self.urgent)
+        examined = {
+            delivery.key: delivery for delivery in await self.deliveries.examine(pending, dismissed, urgent)
+        }
         for log, history in self.histories.items():
-            deliveries = tuple(examined.get(each.key, each) for each in history.deliveries)
-            is_unread = any(each.execution.start.execution in self.deliveries.unread for each in deliveries)
+            deliveries = tuple(examined.get(delivery.key, delivery) for delivery in history.deliveries)
+            is_unread = any(
+                delivery.execution.start.execution in self.deliveries.unread for delivery in deliveries
+            )
             history = replace(history, deliveries=deliveries, is_unread=history.is_unread or is_unread)
             self.histories[log] = await self.needs.add_late_waits(history)
             await self._throttle.pause()
@@ -333,9 +350,11 @@ def _is_given_up(history: EventHistory, delivery: Delivery) -> bool:
     )
 
 
-def _rank(group: EventGroup, found: dict[ExecutionId, EventExecution]) -> int:
+def _rank(group: EventGroup, executions_by_id: dict[ExecutionId, EventExecution]) -> int:
     """Return 0 for an event with a failed execution, 1 for one with a timeout, and 2 for any other."""
-    executions = [found[start.execution] for start, _ in group.starts if start.execution in found]
+    executions = [
+        executions_by_id[start.execution] for start, _ in group.starts if start.execution in executions_by_id
+    ]
     own = [execution for execution in executions if execution.is_sponsored]
     if any(execution.state.status is ExecutionStatus.FAILED for execution in own):
         return 0

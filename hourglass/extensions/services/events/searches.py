@@ -147,7 +147,7 @@ async def follow_executions(
         for log, item in zip(logs, items, strict=True):
             if item is not None and log.block >= cursors.get(log.topics[1], last + 1):
                 trails[log.topics[1]].found.append((log.block, item))
-        for execution in (each for each in batch if cursors[each] <= last):
+        for execution in (execution_id for execution_id in batch if cursors[execution_id] <= last):
             trail = trails[execution]
             cursors[execution] = last + 1
             trail.unsettled = max(trail.unsettled, min(last, head - REORG_DEPTH) + 1)

@@ -87,7 +87,7 @@ def find_last_effect(
     """Return the latest delivery or update, or the latest result if nothing receives any."""
     effects = [receiver.last_effect for receiver in facts.receivers if receiver.last_effect is not None]
     if (
-        any(not each.is_pulled for each in facts.receivers)
+        any(not receiver.is_pulled for receiver in facts.receivers)
         or facts.missing_receivers
         or facts.searched_since is None
     ):
@@ -127,11 +127,11 @@ def judge_calls(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProb
         if run.version.definition.phases[index].name == definition.name
     }
     plan = decode_continuous_metadata(definition.metadata)
-    reported = (each for report in current_reports(facts) for each in report.get("forwarders", ()))
-    records = [each for each in reported if (each["execution"], each["phase"]) in own]
+    reported = (record for report in current_reports(facts) for record in report.get("forwarders", ()))
+    records = [record for record in reported if (record["execution"], record["phase"]) in own]
     # An aggregator that has missed the later ticks has not seen the need end.
-    fresh = [each for each in records if facts.now - each["checked_at"] <= plan.interval_s + GRACE_S]
-    backoff_s, actions = max(((each["backoff_s"], each["actions"]) for each in fresh), default=(0, 0))
+    fresh = [record for record in records if facts.now - record["checked_at"] <= plan.interval_s + GRACE_S]
+    backoff_s, actions = max(((record["backoff_s"], record["actions"]) for record in fresh), default=(0, 0))
     if backoff_s or (actions >= ENDLESS_ACTIONS and plan.max_backoff_s > plan.interval_s):
         detail = f"{_name(receiver)} has acted {actions:,} times, but every check still finds a need."
         if backoff_s:
@@ -140,7 +140,7 @@ def judge_calls(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProb
     if not backoff_s:
         problems = *_judge_misses(facts, receiver, plan, records), *_judge_due(facts, receiver, plan, own)
         yield from {
-            each.reason: each for each in sorted(problems, key=lambda each: -each.state.rank)
+            problem.reason: problem for problem in sorted(problems, key=lambda problem: -problem.state.rank)
         }.values()
 
 
@@ -153,13 +153,13 @@ def _judge_misses(
 ) -> Iterator[ServiceProblem]:
     """Yield the needs that no action has followed. The chain shows the actions that an aggregator has not seen."""
     served_until = receiver.last_effect.at + read_delay_s(plan.depth) if receiver.last_effect else 0
-    misses = [each for each in records if each["missed_at"] > served_until]
+    misses = [record for record in records if record["missed_at"] > served_until]
     # A restarted aggregator knows fewer needs, and one without an endpoint knows no cause.
-    time, error = max(((each["missed_at"], each["missed_error"][2:]) for each in misses), default=(0, ""))
+    time, error = max(((miss["missed_at"], miss["missed_error"][2:]) for miss in misses), default=(0, ""))
     is_repeated = any(
-        each["missed_needs"] > 1 or each["missed_at"] > each["missed_since"] + GRACE_S
-        for each in misses
-        if each["missed_since"] > served_until
+        miss["missed_needs"] > 1 or miss["missed_at"] > miss["missed_since"] + GRACE_S
+        for miss in misses
+        if miss["missed_since"] > served_until
     )
     # One brief failure of a keeper that has worked may only be a race that a rival won.
     if misses and (is_repeated or not served_until or facts.now <= time + MISS_NOTICE_S):

@@ -46,7 +46,7 @@ def note_harmless_failure(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     """Yield a note if the latest event that has been served had a failure."""
     entries = facts.events.entries if facts.events else ()
     served = (
-        each for each in reversed(entries) if each.outcome in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED)
+        entry for entry in reversed(entries) if entry.outcome in (EventOutcome.ACTED, EventOutcome.NOT_NEEDED)
     )
     if (event := next(served, None)) is not None and event.reason is not None:
         yield build_problem(NOTE, event.reason, event.detail, _explain(event))

@@ -80,11 +80,14 @@ def judge_coverage(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     """Yield the limit of a search that stopped. Running streams are judged by state, and so need no earlier logs."""
     if facts.cut_at is None or facts.latest is None:
         return
-    active = {each.schedule.schedule for each in facts.triggers if each.schedule.is_active}
-    timers = {each.schedule.schedule for each in facts.triggers if not each.schedule.is_for_events}
+    active = {trigger.schedule.schedule for trigger in facts.triggers if trigger.schedule.is_active}
+    timers = {trigger.schedule.schedule for trigger in facts.triggers if not trigger.schedule.is_for_events}
     streaming = timers & {run.state.initiator for run in facts.runs if has_open_stream(run)}
     is_plain = all(phase.is_stream and not keyed_plan_of(phase) for phase in facts.latest.definition.phases)
-    is_silent = any(each.feed and each.feed.heartbeat_s and not each.last_effect for each in facts.receivers)
+    is_silent = any(
+        receiver.feed and receiver.feed.heartbeat_s and not receiver.last_effect
+        for receiver in facts.receivers
+    )
     is_enough = active and active <= streaming and is_plain and not is_silent
     detail = f"The endpoint serves few blocks per query, so logs before {format_time(facts.cut_at)} were not searched."
     state = UNKNOWN if facts.lacks_history and not is_enough else NOTE

@@ -44,35 +44,43 @@ def current_reports(facts: ServiceFacts) -> list[Progress]:
 def has_check(phase: PhaseProgress) -> bool:
     """Return True if operators are ticking or polling in this phase."""
     stopped = Reason.STREAM_STALLED.code
-    return phase["checked_s_ago"] is not None and all(each["reason"] != stopped for each in phase["problems"])
+    return phase["checked_s_ago"] is not None and all(
+        problem["reason"] != stopped for problem in phase["problems"]
+    )
 
 
 def report_open_phases(facts: ServiceFacts) -> list[tuple[Run, PhaseProgress]]:
     """Return the best report on each phase that is open on the chain. One working aggregator is enough."""
 
     def rank(phase: PhaseProgress) -> tuple[bool, int, bool]:
-        is_shed = any(each["reason"] == Reason.WORK_SHED.code for each in phase["problems"])
+        is_shed = any(problem["reason"] == Reason.WORK_SHED.code for problem in phase["problems"])
         return not has_check(phase), phase["checked_s_ago"] or 0, is_shed
 
     reported = [phase for report in current_reports(facts) for phase in report["phases"]]
-    found = []
+    open_phases = []
     for run in facts.runs:
         for index in run.state.open_phases:
-            matches = [each for each in reported if (each["execution"], each["phase"]) == (run.label, index)]
-            matches = [_add_missed_tick(run.version.definition.phases[index], each) for each in matches]
+            matches = [
+                progress
+                for progress in reported
+                if (progress["execution"], progress["phase"]) == (run.label, index)
+            ]
+            matches = [
+                _add_missed_tick(run.version.definition.phases[index], progress) for progress in matches
+            ]
             if matches:
                 best = min(matches, key=rank)
                 # Aggregators deliver to different chains, so each may know a problem that the others do not.
-                peers = [each for each in matches if has_check(each)] or [best]
-                problems = {each["reason"]: each for peer in peers for each in peer["problems"]}
-                found.append((run, best | {"problems": list(problems.values())}))
-    return found
+                peers = [progress for progress in matches if has_check(progress)] or [best]
+                problems = {problem["reason"]: problem for peer in peers for problem in peer["problems"]}
+                open_phases.append((run, best | {"problems": list(problems.values())}))
+    return open_phases
 
 
 def _add_missed_tick(definition: PhaseDefinition, phase: PhaseProgress) -> PhaseProgress:
     """Add a problem if a slow stream's tick is overdue. Aggregators wait for a second interval, which may be hours."""
     age_s = phase["checked_s_ago"]
-    codes = {each["reason"] for each in phase["problems"]}
+    codes = {problem["reason"] for problem in phase["problems"]}
     if not definition.is_stream or age_s is None or not has_check(phase) or Reason.NO_VALUES.code in codes:
         return phase
     interval_s = decode_continuous_metadata(definition.metadata).interval_s
@@ -93,7 +101,8 @@ def judge_open_phases(open_phases: Sequence[tuple[Run, PhaseProgress]]) -> Itera
     working = {
         stream_of(run, phase): run.version.version
         for run, phase in sorted(open_phases, key=lambda entry: entry[0].version.version)
-        if has_check(phase) and all(reason_by_code(each["reason"]) in HARMLESS for each in phase["problems"])
+        if has_check(phase)
+        and all(reason_by_code(reported["reason"]) in HARMLESS for reported in phase["problems"])
     }
     for run, phase in open_phases:
         definition = run.version.definition.phases[phase["phase"]]
@@ -101,9 +110,10 @@ def judge_open_phases(open_phases: Sequence[tuple[Run, PhaseProgress]]) -> Itera
         if covered_by >= run.version.version:
             continue  # An overlapping execution does the same work.
         reasons = [
-            (reason_by_code(each["reason"]) or Reason.QUORUM_NOT_REACHED, each) for each in phase["problems"]
+            (reason_by_code(reported["reason"]) or Reason.QUORUM_NOT_REACHED, reported)
+            for reported in phase["problems"]
         ]
-        absences = [each["detail"] for reason, each in reasons if reason is Reason.OPERATOR_ABSENT]
+        absences = [reported["detail"] for reason, reported in reasons if reason is Reason.OPERATOR_ABSENT]
         for reason, problem in reasons:
             if run.is_void and reason is Reason.EVENT_UNSEEN:
                 # The refusals are right. An aggregator reports them only if they fall short of a quorum.
@@ -198,7 +208,7 @@ def _state_after_failure(facts: ServiceFacts, run: Run, index: PhaseIndex) -> Se
 def _is_optional(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
     """Return True if later phases may still act without this one, as with `on_failure="continue"`."""
     is_last = index == len(run.version.definition.phases) - 1
-    has_effect = is_last or any(each.phase == index for each in facts.receivers)
+    has_effect = is_last or any(receiver.phase == index for receiver in facts.receivers)
     return run.state.phase(index).given_up and not has_effect
 
 
@@ -209,8 +219,12 @@ def _permanent_error(state: ServiceState, run: Run, index: PhaseIndex) -> Servic
 
 def _is_missed(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
     """Return True if a failure caused a phase's skip, by the chain or by every aggregator that remembers the phase."""
-    records = (each for report in facts.reports for each in report.get("awaited", ()))
-    codes = [each["reasons"] for each in records if (each["execution"], each["phase"]) == (run.label, index)]
+    records = (record for report in facts.reports for record in report.get("awaited", ()))
+    codes = [
+        record["reasons"]
+        for record in records
+        if (record["execution"], record["phase"]) == (run.label, index)
+    ]
     gate = run.expired_gates.get(index)
     return gate is not None and all(map(gate.is_missed, codes or [[]]))
 

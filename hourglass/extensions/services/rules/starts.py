@@ -45,21 +45,28 @@ def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[Service
             problems = _judge_trigger(facts, trigger, UNHEALTHY if trigger.schedule.is_for_events else state)
             is_waiting = trigger.schedule.is_for_events and trigger.due is not None
             yield from (
-                replace(each, advice=f"{each.advice} {WAITING_ADVICE}")
-                if is_waiting and each.state is UNHEALTHY
-                else each
-                for each in problems
+                replace(problem, advice=f"{problem.advice} {WAITING_ADVICE}")
+                if is_waiting and problem.state is UNHEALTHY
+                else problem
+                for problem in problems
             )
             yield from _judge_continuity(facts, trigger)
     active = sum(trigger.schedule.is_active for trigger in facts.triggers)
     if active >= max(1, facts.declared_triggers):
         return
     for_events = [trigger.schedule for trigger in facts.triggers if trigger.schedule.is_for_events]
-    if any(each.is_paused for each in for_events) or (
-        for_events and not any(each.is_active for each in for_events)
+    if any(schedule.is_paused for schedule in for_events) or (
+        for_events and not any(schedule.is_active for schedule in for_events)
     ):
         state = UNHEALTHY
-    if paused := next((each.schedule for each in facts.triggers if each.schedule.is_paused), None):
+    if paused := next(
+        (
+            service_trigger.schedule
+            for service_trigger in facts.triggers
+            if service_trigger.schedule.is_paused
+        ),
+        None,
+    ):
         status = describe_schedule(paused, facts.now)
         yield build_problem(state, Reason.SERVICE_STOPPED, status.sentence, status.advice)
     elif facts.declared_triggers and not facts.unread:
@@ -154,7 +161,7 @@ def judge_table_use(use: TableUse, start_state: ServiceState) -> Iterator[Servic
 def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     """Yield a balance that cannot pay for a delivery, and gas deposits that will soon be empty."""
     # A running execution has locked the gas of its results, but not that of their delivery.
-    has_deliveries = any(each.is_on_source and each.feed is None for each in facts.receivers)
+    has_deliveries = any(receiver.is_on_source and receiver.feed is None for receiver in facts.receivers)
     owes_delivery = has_deliveries and bool(running_runs(facts))
     for schedule in (trigger.schedule for trigger in facts.triggers if owes_delivery):
         if (payer := schedule.sponsor) is None or schedule.usage is None:

@@ -501,8 +501,8 @@ class MemoryChain(MockStateReads):
     async def receipt(self, tx_hash: TxHash) -> Receipt | None:
         """Return a transaction's receipt, or None until the transaction is in a visible block."""
         await self.before("receipt")
-        found = self.ledger.receipt(tx_hash)
-        return found if found is not None and found.block <= self._visible_head.header.number else None
+        receipt = self.ledger.receipt(tx_hash)
+        return receipt if receipt is not None and receipt.block <= self._visible_head.header.number else None
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """Return a transaction's calldata, or None until the transaction is in a visible block."""

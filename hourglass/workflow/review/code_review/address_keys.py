@@ -147,8 +147,8 @@ class FormInference:
     def _of_call(self, node: ast.Call) -> Forms:
         if chain_method(node, self._names) in ("call", "read", "storage", "transaction"):
             return DECODED
-        if found := self._names.resolve(node.func).qualified_names & _RESULTS.keys():
-            return _RESULTS[min(found)]
+        if known_names := self._names.resolve(node.func).qualified_names & _RESULTS.keys():
+            return _RESULTS[min(known_names)]
         match node:
             case ast.Call(func=ast.Attribute(attr="args" | "hex")):
                 return DECODED
@@ -209,10 +209,10 @@ class FormInference:
                 self._bind(inner, value)
             case ast.Tuple(elts=targets) | ast.List(elts=targets):
                 parts = _unpacked(value)
-                for each, part in zip(
+                for element, part in zip(
                     targets, parts if len(parts) == len(targets) else [value] * len(targets), strict=True
                 ):
-                    self._bind(each, part)
+                    self._bind(element, part)
 
 
 def _unpacked(value: ast.expr | None) -> list[ast.expr | None]:
@@ -325,5 +325,5 @@ def _can_miss(key: ast.expr, container: ast.expr, forms: FormInference, names: N
             {form_of(address, raw), *([Form.LOWERCASE] * (str(address) == f"0x{raw.hex()}"))}
         )
     if held:
-        return any(not wanted_forms <= each for each in held.values())
+        return any(not wanted_forms <= held_forms for held_forms in held.values())
     return len(wanted_forms | {form for form, _ in stored}) > 1

@@ -55,12 +55,12 @@ class Origins:
 
     def _bind(self, target: ast.expr, value: ast.expr, scope: ast.AST) -> None:
         if isinstance(target, ast.Name):
-            uses = [each for each in ast.walk(scope) if isinstance(each, ast.Name) and each.id == target.id]
+            uses = [node for node in ast.walk(scope) if isinstance(node, ast.Name) and node.id == target.id]
             is_parameter = (
                 scope is self._names.node and target.id in inspect.signature(self._names.function).parameters
             )
-            if not is_parameter and sum(isinstance(each.ctx, ast.Store) for each in uses) == 1:
-                self._origins.update((each, value) for each in uses if each is not target)
+            if not is_parameter and sum(isinstance(use.ctx, ast.Store) for use in uses) == 1:
+                self._origins.update((use, value) for use in uses if use is not target)
         elif isinstance(target, ast.Tuple):
             parts = (
                 value.elts if isinstance(value, ast.Tuple) else list(map(ast.Await, self._gathered(value)))
@@ -236,12 +236,12 @@ class _Uses:
                 chain_method(read, self.names) == "read"
             ):
                 is_returned = any(
-                    isinstance(each, ast.Call) and each is not call and ast.dump(each) == ast.dump(call)
-                    for each in self.parents
+                    isinstance(other, ast.Call) and other is not call and ast.dump(other) == ast.dump(call)
+                    for other in self.parents
                 )
                 is_caught = isinstance(self.parents[statement], ast.Try | ast.With)
                 return not (is_returned or is_caught) and any(
-                    not is_read(each) for each in self.sources.declarations_of(call)
+                    not is_read(declaration) for declaration in self.sources.declarations_of(call)
                 )
         return False
 

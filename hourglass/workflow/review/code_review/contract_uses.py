@@ -64,9 +64,9 @@ def _check_use(node: ast.Call | ast.Attribute | ast.Subscript, names: NameResolv
         _member(node, names)
         return
     # Only what precedes a star has a known position.
-    positional = takewhile(lambda each: not isinstance(each, ast.Starred), node.args)
-    values = [constant_of(each, names) for each in positional]
-    named = {each.arg: constant_of(each.value, names) for each in node.keywords if each.arg}
+    positional = takewhile(lambda argument: not isinstance(argument, ast.Starred), node.args)
+    values = [constant_of(argument, names) for argument in positional]
+    named = {keyword.arg: constant_of(keyword.value, names) for keyword in node.keywords if keyword.arg}
     is_complete = len(values) == len(node.args) and len(named) == len(node.keywords)
     called = constant_of(node.func, names)
     if isinstance(called, ContractFunction) and is_complete:

@@ -28,13 +28,13 @@ def review_conditions(workflow: Workflow, read: ReadSource) -> Iterator[CodeFind
         names = function.__globals__
         # Inside a function, only a decorator's condition is certain to be one, whatever its variables are.
         conditions = {
-            each for argument in _condition_arguments(tree) for each in _outside_functions(argument)
+            part for argument in _condition_arguments(tree) for part in _outside_functions(argument)
         }
         for node in ast.walk(tree):
             if not isinstance(node, ast.BoolOp) or sources.is_suppressed(file, node, DROPPED_CONDITION):
                 continue
-            is_local = node in conditions and any(_is_local(each, names) for each in node.values[:-1])
-            is_known = any(_is_condition(each, names) for each in node.values[:-1])
+            is_local = node in conditions and any(_is_local(operand, names) for operand in node.values[:-1])
+            is_known = any(_is_condition(operand, names) for operand in node.values[:-1])
             if is_local or (is_known and (node in conditions or node in _outside_functions(tree))):
                 is_error = any(other._branch for other in workflow.phases)
                 yield CodeFinding(file, node.lineno, ast.unparse(node), DROPPED_CONDITION, None, is_error)
@@ -47,8 +47,8 @@ def _condition_arguments(tree: ast.AST) -> Iterator[ast.expr]:
             "otherwise",
             "conditional",
         ):
-            given = (*call.args[:1], *(each.value for each in call.keywords if each.arg == "when"))
-            yield from (each for each in given if not isinstance(each, ast.Lambda))
+            given = (*call.args[:1], *(keyword.value for keyword in call.keywords if keyword.arg == "when"))
+            yield from (argument for argument in given if not isinstance(argument, ast.Lambda))
 
 
 def _is_local(node: ast.expr, names: dict[str, object]) -> bool:

@@ -53,7 +53,10 @@ def _find_loop_reads(starts: list[object], sources: SourceCache) -> Iterator[_Sh
         values = {name: nonlocal_value(function, name) for name in storage}
         unreported = storage.keys() & _varying_names(sources.trees[code.co_filename], node, creators)
         for use in (
-            each for child in body_of(node) for each in ast.walk(child) if isinstance(each, ast.Name)
+            descendant
+            for child in body_of(node)
+            for descendant in ast.walk(child)
+            if isinstance(descendant, ast.Name)
         ):
             if use.id in unreported:
                 unreported.remove(use.id)
@@ -80,8 +83,8 @@ def _varying_names(module: ast.AST, function: ast.AST, creators: set[str]) -> It
     """Yield the variables that change in the loops that contain the function, or that name one of `creators`."""
     for loop in ast.walk(module):
         if not isinstance(loop, LOOPS) or not any(
-            each is function or getattr(each, "id", getattr(each, "name", "")) in creators
-            for each in ast.walk(loop)
+            descendant is function or getattr(descendant, "id", getattr(descendant, "name", "")) in creators
+            for descendant in ast.walk(loop)
         ):
             continue
         for node in own_nodes(loop):

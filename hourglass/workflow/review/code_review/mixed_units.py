@@ -91,7 +91,7 @@ class _Units:
         assignments = (
             node for node in ast.walk(tree) if isinstance(node, ast.Assign | ast.AnnAssign | ast.NamedExpr)
         )
-        for node in sorted(assignments, key=lambda each: each.lineno):
+        for node in sorted(assignments, key=lambda assignment: assignment.lineno):
             target = node.targets[0] if isinstance(node, ast.Assign) else node.target
             if isinstance(target, ast.Name) and node.value is not None and names.count(target.id) == 1:
                 units.assigned[target.id] = units.unit_of(node.value)

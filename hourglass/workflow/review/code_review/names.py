@@ -57,7 +57,7 @@ class NameResolver:
     def __init__(self, function: FunctionType, node: ast.AST) -> None:
         self.function = function
         self.node = node
-        self.parents = {child: each for each in ast.walk(node) for child in ast.iter_child_nodes(each)}
+        self.parents = {child: parent for parent in ast.walk(node) for child in ast.iter_child_nodes(parent)}
         stored = Counter(_assigned_names(node))
         self._locals = dict.fromkeys(stored, UNKNOWN) | dict(_local_imports(node))
         """The function's local names and what they resolve to."""
@@ -65,7 +65,7 @@ class NameResolver:
             name: value for name, value in _iter_assignments(node) if stored[name] == 1
         }
         """Local variables with exactly one assignment that are waiting to be resolved, each with its expression."""
-        for argument in (each for each in ast.walk(node) if isinstance(each, ast.arg)):
+        for argument in (descendant for descendant in ast.walk(node) if isinstance(descendant, ast.arg)):
             self._locals[argument.arg] = self._resolve_annotation(argument.annotation)
             self._pending_assignments.pop(argument.arg, None)
         self._assignments = _without_cycles(self._pending_assignments)

@@ -186,7 +186,7 @@ def _review_function(
         file = visit.function.__code__.co_filename
         reported = {violation for violation, _ in reader.violations}
         unused = find_unused_calls(CallSources(names, known, sources.find_function_node))
-        reader.violations += [each for each in unused if each[0] not in reported]
+        reader.violations += [unused_call for unused_call in unused if unused_call[0] not in reported]
         if hosts is not None:
             reader.violations += _find_undeclared_hosts(names, hosts)
         for violation, rule in reader.violations:

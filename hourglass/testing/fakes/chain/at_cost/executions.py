@@ -129,7 +129,9 @@ class Executions(Balances):
     def _is_quiet(self, payer: Address, initiator: Address) -> bool:
         vault = self.vault
         allowance = self.vault.allowance(payer, initiator)
-        sponsored = sum(each.is_sponsored for (owner, _), each in vault.allowances.items() if owner == payer)
+        sponsored = sum(
+            other.is_sponsored for (owner, _), other in vault.allowances.items() if owner == payer
+        )
         share = vault.account(payer).budget // max(sponsored, 2)
         return payer != initiator and allowance.is_sponsored and allowance.spent_on(self.today) < share
 
