@@ -28,7 +28,7 @@ class EvidenceStore:
     """The store of verified equivocation evidence. If `folder` is None, no files are written."""
 
     folder: Path | None = None
-    found: BoundedCache[tuple[Address, Slot], Equivocation] = field(
+    equivocations: BoundedCache[tuple[Address, Slot], Equivocation] = field(
         default_factory=lambda: BoundedCache(MAX_EVIDENCE_ENTRIES)
     )
     found_at: float | None = None
@@ -37,9 +37,9 @@ class EvidenceStore:
     def add(self, evidence: Equivocation) -> None:
         """Store verified evidence. Further evidence for the same operator and offense is ignored."""
         name = (evidence.operator, evidence.offence_slot)
-        if name in self.found:
+        if name in self.equivocations:
             return
-        self.found[name] = evidence
+        self.equivocations[name] = evidence
         self.found_at = time.time()
         path = self._write(evidence)
         log.warning(

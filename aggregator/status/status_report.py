@@ -221,7 +221,7 @@ class NodeReport:
 
     def evidence(self) -> list[dict[str, Any]]:
         """Return all stored equivocation evidence, in the same format as the evidence files."""
-        return list(map(_evidence_to_json, tuple(self.node.accusations.found.values())))
+        return list(map(_evidence_to_json, tuple(self.node.accusations.equivocations.values())))
 
     def alert_cause(self, label: str, value: str) -> HourglassError | None:
         """Return the error to show in an alert about an operator, a workflow's streams or an overload, or else None.
@@ -322,7 +322,7 @@ class NodeReport:
         yield SHED.with_samples({("tick",): admission.shed_ticks, ("phase",): admission.shed_phases})
         yield OPERATOR_NAMES.with_names(names)
         yield FOLLOWED_BLOCK.with_value(None if node.head is None else node.head.number)
-        yield EVIDENCE.with_value(len(node.accusations.found))
+        yield EVIDENCE.with_value(len(node.accusations.equivocations))
         yield EVIDENCE_AT.with_value(node.accusations.found_at)
         yield from balance.metric_families()
         yield UNCOVERED.with_value(0 if node.cover is None else node.cover.count_held())

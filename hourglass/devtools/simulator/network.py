@@ -359,7 +359,7 @@ class SimulatedNetwork:
                     f"{node.name} has {len(node.inner.duties)} duties, which exceeds the limit."
                 )
         for node in self.aggregators:
-            for accused, _ in [] if node.inner is None else node.inner.accusations.found:
+            for accused, _ in [] if node.inner is None else node.inner.accusations.equivocations:
                 if accused in self.checker.honest:
                     self.checker.report_violation(
                         f"{node.name} has slashing evidence against honest operator {accused}."

@@ -110,9 +110,9 @@ def test_only_what_holds_is_kept() -> None:
     attest(made, 3, b"one")
     (void,) = accused(attest(made, 3, b"other", signature=samples.attestation(2, b"other").signature))
     driver(accusations)._verify_and_store_evidence(void)
-    assert not accusations.found
+    assert not accusations.equivocations
     driver(accusations)._verify_and_store_evidence(equivocation())
-    assert list(accusations.found.values()) == [equivocation()]
+    assert list(accusations.equivocations.values()) == [equivocation()]
 
 
 def test_evidence_is_written_once_and_whole(tmp_path: Path) -> None:
@@ -128,7 +128,7 @@ def test_a_folder_that_takes_nothing_costs_the_file_and_not_the_evidence(tmp_pat
     (tmp_path / "evidence").write_text("in the way")
     accusations = EvidenceStore(tmp_path / "evidence")
     accusations.add(equivocation())
-    assert accusations.found
+    assert accusations.equivocations
 
 
 def test_so_many_are_kept_and_no_more() -> None:
@@ -136,7 +136,7 @@ def test_so_many_are_kept_and_no_more() -> None:
     one = equivocation()
     for index in range(MAX_EVIDENCE_ENTRIES + 10):
         accusations.add(replace(one, slot=samples.SLOT.observation_slot.in_round(Round(index))))
-    assert len(accusations.found) == MAX_EVIDENCE_ENTRIES
+    assert len(accusations.equivocations) == MAX_EVIDENCE_ENTRIES
 
 
 def test_evidence_that_is_found_while_others_read_it_stops_nobody(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -249,17 +249,17 @@ class FeedAuditWork(Work[Any]):
         threshold = await self._read_threshold(suspect.identity)
         search = ProofSearch(self.source_chain, self.backend, source, threshold, values)
         await search.run(self.logs.chain, transaction, feed)
-        ticks = {tick.message_hash: tick for tick in search.found.values()}
+        ticks = {tick.message_hash: tick for tick in search.proofs.values()}
         invented = {signed for signed, tick in ticks.items() if await is_invented(self.source_chain, tick)}
         needs_no_proof = is_named or (
-            len(search.found) < len(values)
+            len(search.proofs) < len(values)
             and suspect.identity.threshold >= threshold
             and await is_genuine(self.source_chain, self.logs.chain, feed, suspect.identity, suspect.block)
         )
         return {
             value: record.judge(source, value, tick, tick is not None and tick.message_hash in invented)
             for value in values
-            if (tick := search.found.get(value)) or needs_no_proof
+            if (tick := search.proofs.get(value)) or needs_no_proof
         }
 
     async def _read_threshold(self, feed: FeedIdentity) -> BasisPoints:

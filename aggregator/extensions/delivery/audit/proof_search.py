@@ -42,13 +42,13 @@ class ProofSearch:
     source: FeedSource
     threshold: BasisPoints
     values: Collection[FeedValue]
-    found: dict[FeedValue, SubmittedTick] = field(default_factory=dict)
+    proofs: dict[FeedValue, SubmittedTick] = field(default_factory=dict)
     """The values that a quorum has signed."""
 
     async def run(self, chain: EvmChain, transaction: TxHash, feed: Address) -> None:
         """Search the calldata, and then the trace if the endpoint has one. Raises ChainError."""
         await self._search([await chain.calldata_of(transaction) or b""])
-        if len(self.found) < len(self.values):
+        if len(self.proofs) < len(self.values):
             await self._search([data for to, data in await chain.calls_of(transaction) if to == feed])
 
     async def _search(self, calls: list[bytes]) -> None:
@@ -60,11 +60,11 @@ class ProofSearch:
             bytes_left -= len(data)
             for tick, covered in await asyncio.to_thread(self._find_candidates, data):
                 for timestamp, encoded in islice(find_certificates(data, tick.message_hash), checks_left):
-                    if covered <= self.found.keys():
+                    if covered <= self.proofs.keys():
                         break
                     checks_left -= 1
                     if await self._has_quorum(tick, timestamp, encoded):
-                        self.found |= dict.fromkeys(covered, tick)
+                        self.proofs |= dict.fromkeys(covered, tick)
 
     def _find_candidates(self, data: bytes) -> list[tuple[SubmittedTick, set[FeedValue]]]:
         ticks = islice(find_ticks(data, [self.source]), MAX_PROOFS)

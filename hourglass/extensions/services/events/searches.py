@@ -33,15 +33,15 @@ class LogSearch(Generic[T]):
     last: int = -1
     _settled: int = -1
     """The last block that is not read again."""
-    _found: list[tuple[int, T]] = field(default_factory=list)
+    _entries: list[tuple[int, T]] = field(default_factory=list)
 
     def __len__(self) -> int:
-        return len(self._found)
+        return len(self._entries)
 
     @property
     def items(self) -> list[T]:
         """The items, oldest first."""
-        return [item for _, item in self._found]
+        return [item for _, item in self._entries]
 
     def covers(self, first: int, last: int) -> bool:
         """Return True if all of these blocks have been read."""
@@ -68,7 +68,7 @@ class LogSearch(Generic[T]):
             self._settled = last
         self.first = max(self.first, first)
         self.last = self._settled
-        self._found = [entry for entry in self._found if self.first <= entry[0] <= self.last]
+        self._entries = [entry for entry in self._entries if self.first <= entry[0] <= self.last]
 
         async def collect(logs: Sequence[ChainLog]) -> list[tuple[int, T]]:
             nonlocal left
@@ -77,7 +77,7 @@ class LogSearch(Generic[T]):
             return [(log.block, item) for log, item in zip(logs, items, strict=True) if item is not None]
 
         async def read_later(start: BlockNumber, end: BlockNumber) -> tuple[ChainLog, ...]:
-            self._found += await collect(logs := await read(start, end))
+            self._entries += await collect(logs := await read(start, end))
             self.last = end
             self._settled = max(self._settled, min(end, settled))
             return logs
@@ -93,7 +93,7 @@ class LogSearch(Generic[T]):
                 read, BlockNumber(until), BlockNumber(self.first - 1), newest_first=True
             )
             async for start, logs in within_budget(ranges) if may_stop else ranges:
-                self._found[:0] = await collect(logs)
+                self._entries[:0] = await collect(logs)
                 self.first = start
                 self._settled = max(start - 1, min(self.last, settled))
                 if left <= 0 or len(self) >= max_logs:
@@ -101,9 +101,9 @@ class LogSearch(Generic[T]):
             if self.first > until:
                 break
         if len(self) > max_logs:
-            self.first = self._found[-max_logs - 1][0] + 1
+            self.first = self._entries[-max_logs - 1][0] + 1
             self._settled = max(self._settled, self.first - 1)
-            self._found = [entry for entry in self._found if entry[0] >= self.first]
+            self._entries = [entry for entry in self._entries if entry[0] >= self.first]
 
 
 @dataclass(slots=True)
@@ -112,12 +112,12 @@ class Trail(Generic[T]):
 
     unsettled: int
     """The first block that the next reading requests."""
-    found: list[tuple[int, T]] = field(default_factory=list)
+    entries: list[tuple[int, T]] = field(default_factory=list)
 
     @property
     def items(self) -> list[T]:
         """The items, oldest first."""
-        return [item for _, item in self.found]
+        return [item for _, item in self.entries]
 
 
 async def follow_executions(
@@ -137,7 +137,7 @@ async def follow_executions(
     throttle = LoopThrottle()
     cursors = dict[bytes, int]()
     for execution, trail in trails.items():
-        trail.found = [entry for entry in trail.found if entry[0] < trail.unsettled]
+        trail.entries = [entry for entry in trail.entries if entry[0] < trail.unsettled]
         if trail.unsettled <= head and not is_done(execution, trail.items):
             cursors[execution] = trail.unsettled
 
@@ -146,7 +146,7 @@ async def follow_executions(
         items = await throttle.collect(map(convert, logs))
         for log, item in zip(logs, items, strict=True):
             if item is not None and log.block >= cursors.get(log.topics[1], last + 1):
-                trails[log.topics[1]].found.append((log.block, item))
+                trails[log.topics[1]].entries.append((log.block, item))
         for execution in (execution_id for execution_id in batch if cursors[execution_id] <= last):
             trail = trails[execution]
             cursors[execution] = last + 1
