@@ -17,7 +17,7 @@ CONTRACTS = Path(__file__).resolve().parent
 COMPILED = CONTRACTS / "out" / "StorageProbe.sol" / "StorageProbe.json"
 SLOT_BYTES = 32
 RENAMED = {("Execution", "completedMask"): "resolvedMask"}
-"""What had another name in an older release: the same bits, which by now say more."""
+"""The current names of renamed members, by struct and old name. They keep their bits, with a wider meaning."""
 NEVER_MISREAD = {
     "Execution.startedAt is a uint32, not a uint64": "seconds fit until 2106, so the other bits were zero",
     "Execution.workflowNumber stands where startedAt stood": "in those bits: zero means that there is none",
@@ -64,7 +64,7 @@ Layout = Mapping[str, Struct]
 
 
 def differences(old: Layout, new: Layout) -> Iterator[str]:
-    """What a contract with the new layout would misread of the old one's storage: nothing, if it may follow."""
+    """Yield each way in which the new layout would misread the old one's storage. A compatible layout has none."""
     for name, struct in old.items():
         if name not in new:
             yield f"{name} is gone"

@@ -24,7 +24,7 @@ STREAM_NAMES = tuple(stream.name for stream in STREAMS)
 
 
 class StreamRights(Enum):
-    """What an aggregator may do to the streams that all nodes share. NATS cannot limit the settings that it chooses."""
+    """An aggregator's rights over the streams that all nodes share. NATS cannot limit the settings that it chooses."""
 
     NONE = auto()
     CREATE = auto()

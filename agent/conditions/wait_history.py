@@ -43,7 +43,7 @@ UNKNOWN = TimeThreshold(1)
 
 @dataclass(frozen=True, slots=True)
 class WaitHistory:
-    """What an operator has found out about the parts of a wait."""
+    """An operator's knowledge of the parts of a wait."""
 
     condition: Condition
     results: Results

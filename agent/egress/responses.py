@@ -40,8 +40,8 @@ ARCHIVE_SIGNATURES = (
 NO_CODING = re.compile(
     r"|identity|none|binary|[78]bit|utf-?8|(us-)?ascii|latin-?1|iso-8859-[0-9]+|windows-125[0-8]"
 )
-"""What servers write into Content-Encoding for an uncompressed body. Each character set extends ASCII, so a secret
-can be found in it.
+"""The Content-Encoding values that servers send for an uncompressed body. Each character set extends ASCII, so a
+secret can be found in it.
 """
 GZIP_OR_ZLIB = zlib.MAX_WBITS | 32
 RAW_DEFLATE = -zlib.MAX_WBITS

@@ -622,7 +622,7 @@ def _on_task_done(
 
 
 def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
-    """Kill this process if abandoned calls occupy all threads. The agent starts a new worker for the next request."""
+    """Kill this process if cancelled calls occupy all threads. The agent starts a new worker for the next request."""
     if threads.is_exhausted:
         _terminate("every thread hangs in a blocking call from a cancelled handler")
 

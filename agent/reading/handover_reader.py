@@ -38,7 +38,7 @@ class HandoverReader:
         # of the finalized block itself.
         finalized = await self.chain.finalized_block_number()
         verifier = await VerifierAtBlock.at_head(self.chain, address)
-        # After a failover, the head could come from an endpoint that is stuck on an abandoned fork.
+        # After a failover, the head could come from an endpoint that is stuck on an orphaned fork.
         await self.chain.check_lag(verifier.block, self.chain.clock())
         if verifier.block.number < finalized:
             raise ChainError(

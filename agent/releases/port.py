@@ -21,7 +21,7 @@ from messages.releases import ReleaseState
 
 @dataclass(frozen=True, slots=True)
 class ReleaseReport:
-    """What an operator sees of an announced release."""
+    """An operator's view of an announced release."""
 
     announcement: Announcement
     state: ReleaseState

@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 class SignedProposal(NamedTuple):
-    """What an aggregator's signature covers in one slot, and the signature.
+    """An aggregator's signature for one slot, and the fields that it covers.
 
     Operators' signatures are left out, because anyone who relays a proposal can exchange them for other valid ones.
     """

@@ -180,7 +180,7 @@ class RetryState:
         self.policy = policy
 
     def forget_rechecks(self) -> None:
-        """Start the rechecks from their shortest interval, because the job has to be completed anew."""
+        """Start the rechecks from their shortest interval, because the job has to be completed again."""
         self.rechecks = 0
 
     # ── The time of the next attempt. None of these methods counts a failure. ─────────────────────────

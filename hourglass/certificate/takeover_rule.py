@@ -44,7 +44,7 @@ class Takeover(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TakeoverRule:
-    """What is known about one operator set."""
+    """The facts about one operator set by which a takeover is judged."""
 
     tables: Sequence[TableWeights]
     """The stake chain's unexpired tables, oldest first, whether or not they are finalized."""

@@ -87,10 +87,10 @@ def _operator_tick_key(attestation: Attestation) -> tuple[Address, Tick]:
 
 
 def drop_discarded_speculation(attempt: PhaseAttempt, messages: Record) -> Record:
-    """Return the messages without those from an abandoned try at signing the phase in advance.
+    """Return the messages without those from a discarded speculative attempt to sign the phase.
 
     Operators may be asked to sign speculatively, before the phase starts. If too few operators sign, the aggregator
-    asks again after the phase has started. The messages from the first try then no longer count.
+    asks again after the phase has started. The messages from the first request then no longer count.
     """
     requests = {message: at for message, at in messages.items() if isinstance(message, PhaseRequest)}
     rerequested_at = min((at for message, at in requests.items() if not is_speculative(message)), default=inf)

@@ -92,7 +92,7 @@ class VaultWork(Work[Item]):
     def is_my_turn(self, item: Item, seed: bytes, step: Hashable, goes_last: bool = False) -> bool:
         """Return True if this node may send `step` now. Otherwise, schedule a visit that reads the chain again.
 
-        The turns begin anew when `step` changes, so another aggregator must not be able to change it at will.
+        The leader rotation restarts when `step` changes, so another aggregator must not be able to change it at will.
         """
         listed = self.turns.allowlist
         if self.turns.me not in listed:

@@ -41,7 +41,7 @@ CONTROLLED = declare_functions("permissionController()(address)")
 
 @dataclass(slots=True)
 class Departure:
-    """What a run has collected, and what still ties the operator to the AVS."""
+    """The funds that a run has collected, and the operator's remaining ties to the AVS."""
 
     claimed: list[str] = field(default_factory=list)
     withdrawn: list[str] = field(default_factory=list)

@@ -18,7 +18,7 @@ LEAVES = declare_functions("calculateOperatorInfoLeaf(((uint256,uint256),uint256
 
 @dataclass(frozen=True, slots=True)
 class Flaw:
-    """What is wrong with a contract, or could not be tested."""
+    """A defect of a contract, or a property that could not be tested."""
 
     text: str
     is_certain: bool = True

@@ -36,7 +36,7 @@ class NextExecution:
     at: EventPosition
     version: RegisteredWorkflow
     start: RetryStart
-    """Whoever is not the schedule's owner must be a listed aggregator."""
+    """The start's time and sender. A sender other than the schedule's owner must be an allowlisted aggregator."""
     earlier: Sequence[ExecutionView] = ()
     """The event's executions that have results, oldest first."""
     first: ExecutionView | None = None

@@ -141,7 +141,7 @@ class RetryStart(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ResumePlan:
-    """What operators do with each phase of a retry. A phase that is neither kept nor barred runs as usual."""
+    """The operators' treatment of each phase of a retry. A phase that is neither kept nor barred runs as usual."""
 
     workflow: RegisteredWorkflow
     kept: Mapping[str, PastResult] = field(default_factory=dict)

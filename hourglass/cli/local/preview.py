@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Preview:
-    """What a local network must know about its workflows before it starts."""
+    """The workflows' requirements, which a local network needs before it starts."""
 
     operator_sets: "tuple[OperatorSetRef, ...]"
     permissions: list[Permissions]

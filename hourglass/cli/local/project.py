@@ -38,7 +38,7 @@ class LocalProject:
     folder: Path
     say: Callable[[str], None]
     outlines: "Outlines | None" = None
-    """What the project file needs to know of the workflows, if it was read in advance."""
+    """The workflows' outlines, which the project file needs, or None if they were not read in advance."""
     feeds: "dict[str, Address]" = field(default_factory=dict)
     """The declared feeds that `register` has deployed, by name. The source chain's address comes first."""
     prices: dict[str, float] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""What is known about a service, before any judgement. Times are Unix timestamps."""
+"""The facts about a service, before any judgement. Times are Unix timestamps."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -183,7 +183,7 @@ class TableUse:
 
 @dataclass(frozen=True, slots=True)
 class OperatorPresence:
-    """What agents advertise on the bus."""
+    """The operators' availability, as their agents advertise it on the bus."""
 
     has_quorum: bool | None
     """None if the bus could not be asked."""

@@ -77,7 +77,7 @@ class ServiceFunds:
 
 
 class EventOutcome(Enum):
-    """What has become of an event that matches one of a service's schedules."""
+    """The outcome of an event that matches one of a service's schedules."""
 
     ACTED = "acted"
     """Its results have been delivered, or it has completed a workflow without consumers."""

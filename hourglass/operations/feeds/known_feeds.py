@@ -80,7 +80,7 @@ async def check_known_feeds(
     if not (connected or listed or planned or reaches_former):
         return []
     earlier, former = await _find_former(payer, definition, earlier)
-    # An abandoned chain matters only to a new feed, whose decimals must match those of its predecessors.
+    # A chain that is no longer used matters only to a new feed, whose decimals must match its predecessors'.
     needs_abandoned_chains = bool(planned or reaches_former or connected - former)
     survey = _FeedSurvey(
         payer, folder, definition, earlier, connected, listed, former, declared or {}, list(planned)

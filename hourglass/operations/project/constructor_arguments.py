@@ -73,7 +73,7 @@ def _resolve_reference(given: str, addresses: References) -> Any:
 
 
 def _convert_text(kind: AbiType, given: str, folder: Path) -> Any:
-    """Convert a scalar that is no reference. Raises ValueError."""
+    """Convert a scalar that is not a reference. Raises ValueError."""
     if kind.name == "bytes32" and (hashed := HASHED_TEXT.fullmatch(given)):
         return keccak(hashed[1].encode())
     if kind.name == "bytes32" and "keccak" in given.lower():

@@ -99,7 +99,7 @@ def _explain_hash(text: str) -> str:
 
 
 class _TargetFunctions(NamedTuple):
-    """What the project's ABIs say about a call's target."""
+    """The functions of a call's target, according to the project's ABIs."""
 
     views: dict[str, bool]
     """Whether each known function is a view, by signature."""

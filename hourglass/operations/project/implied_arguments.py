@@ -180,7 +180,7 @@ class ImpliedArguments:
         if not (fitting := self._outline.deliveries.get(self.name)):
             streams = (n for n, phase in enumerate(phases) if is_price_stream(phase))
             fitting = tuple(streams if self.reads_stream else range(len(phases)))
-            # Nothing is delivered to the contract yet, and a local network deploys it anew on each start.
+            # Nothing is delivered to the contract yet, and a local network redeploys it on each start.
             fitting = fitting[-1:] if self.is_local else fitting
         if len(fitting) != 1:
             raise ValueError(

@@ -19,7 +19,7 @@ REFERENCE = re.compile(r"decimals\((.+):([^:]+)\)")
 
 
 def read_stated_decimals(folder: Path, text: str) -> int | None:
-    """Return the decimals of the phase that the text refers to, or None if it is no reference. Raises ConfigError."""
+    """Return the referenced phase's decimals, or None if the text is not a reference. Raises ConfigError."""
     if (match := REFERENCE.fullmatch(text)) is None:
         return None
     spec, name = match.groups()

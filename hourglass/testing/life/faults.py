@@ -45,7 +45,7 @@ class FaultKind:
     is_visible: bool = False
     """True if `status` must show the fault even while the service has no work."""
     parts: frozenset[str] = frozenset()
-    """What it switches off. Two faults that share a part do not overlap, because each would end the other."""
+    """The parts that the fault switches off. Faults that share a part do not overlap, or each would end the other."""
     concerns: Callable[[Project], bool] = _always
 
 

@@ -100,7 +100,7 @@ class Action:
 
 @dataclass(slots=True)
 class History:
-    """What the chain's canonical blocks show of the project. Times are those of the life."""
+    """The project's history, as read from the chain's canonical blocks. Times are those of the life."""
 
     project: Project
     deployment: Deployment

@@ -41,5 +41,5 @@ class Obstacles:
         return max((obstacle.end - obstacle.start for obstacle in self.past_and_present), default=0)
 
     def find_deadline(self, start: float, within_s: float) -> float:
-        """Return the end of a time limit. It begins anew once the service has had time to recover from an obstacle."""
+        """Return the end of a time limit. It restarts once the service has had time to recover from an obstacle."""
         return max([start, *(obstacle.recovered_at for obstacle in self.past_and_present)]) + within_s

@@ -45,7 +45,7 @@ class Requirement(NamedTuple):
 
     holds: Formula
     least: Formula
-    """What the state machine must ensure of it whatever operators sign, as a formula of `Enforced`."""
+    """The part that the state machine must enforce even if operators sign falsely, as a formula of `Enforced`."""
     plain: Condition
     """The usual way to test it. It is wrong if, for example, a phase can fail without being skipped."""
     gate: PhaseIndex | None = None

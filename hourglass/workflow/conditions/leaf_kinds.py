@@ -52,7 +52,7 @@ class LeafInput(Enum):
     VIEW_CALL = auto()
     """A contract's state, which is known only at a block at which the call was made."""
     CODE = auto()
-    """Whatever decides the condition that the workflow's code computes."""
+    """Any data that the workflow's code reads to compute the condition."""
 
 
 def input_of(leaf: Leaf) -> LeafInput:

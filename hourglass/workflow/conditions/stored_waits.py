@@ -34,7 +34,7 @@ _COUNTED_ZEROS = re.compile(rb"\0(.)", re.DOTALL)
 
 
 class WaitForm(IntEnum):
-    """What operators certify when a wait's window has passed."""
+    """The result that operators certify when a wait's window has passed."""
 
     OPEN_ENDED = 0
     """Nothing. The wait has no window, because what it awaits must still come."""

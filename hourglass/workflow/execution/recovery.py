@@ -31,7 +31,7 @@ WORST_FIRST = MissCause.PERMANENT, MissCause.FAILURE, MissCause.UNMET, MissCause
 
 
 class Step(Enum):
-    """What an event needs next."""
+    """The next step that an event needs."""
 
     START = "it has no execution yet"
     WAIT = "an execution is running"
@@ -81,7 +81,7 @@ class EventRun:
 
 @dataclass(frozen=True, slots=True)
 class EventFacts:
-    """What the chain shows about an event."""
+    """The on-chain facts about an event."""
 
     time: int
     topics: tuple[bytes | None, ...]

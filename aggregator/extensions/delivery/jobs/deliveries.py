@@ -581,7 +581,7 @@ class DeliveryWork(Work[PendingDelivery]):
         if is_unsponsored:
             if is_paid:
                 self.pending.sponsorship.record_revert(delivery.workflow_phase)
-            # Any third party can produce a result that no consumer accepts, so this is no abandoned delivery.
+            # Any third party can produce a result that no consumer accepts, so this does not count as abandoned.
             progress.decline_if_given_up()
         if (progress.state, progress.error) == before:
             return

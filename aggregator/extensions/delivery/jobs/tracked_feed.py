@@ -51,7 +51,7 @@ class Decline:
 
 @dataclass(frozen=True, slots=True)
 class AttemptStart:
-    """What was known before an attempt read the feed. The read, and ticks that arrive during it, change the record."""
+    """The feed's record before an attempt read the feed. The read, and ticks that arrive during it, change it."""
 
     stored: Mapping[bytes, TimedPrice] | None
     leading_execution: ExecutionId

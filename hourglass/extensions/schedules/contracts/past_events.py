@@ -24,7 +24,7 @@ def catch_up_ages_s(definition: WorkflowDefinition, topics: tuple[bytes | None, 
 
 @dataclass(frozen=True, slots=True)
 class PastStarts:
-    """What a schedule has started, by the hash of each event's transaction."""
+    """A summary of a schedule's past executions, by the hash of each event's transaction."""
 
     paid: Counter[bytes]
     troubled: frozenset[bytes]

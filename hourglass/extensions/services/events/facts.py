@@ -1,4 +1,4 @@
-"""What the chains show about one event, before any judgement. This module does no I/O."""
+"""The on-chain facts about one event, before any judgement. This module does no I/O."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -165,7 +165,7 @@ class EventExecution:
 
 
 class DeliveryState(Enum):
-    """What has become of a result at one consumer."""
+    """The state of a result's delivery to one consumer."""
 
     DELIVERED = "the consumer has accepted it"
     VOID = "another result has served its need, or it had none"
@@ -245,7 +245,7 @@ class EventHistory:
     log: TriggerLog
     schedule: EventSchedule
     need: Need
-    """What `find_need` says about the schedules' executions."""
+    """The result of `find_need` for the schedules' executions."""
     index: int | None = None
     """The log's position in its transaction, if it is known."""
     executions: tuple[EventExecution, ...] = ()

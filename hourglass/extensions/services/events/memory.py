@@ -1,4 +1,4 @@
-"""What one service's account keeps between readings, and what one reading may spend on single events."""
+"""The cache that one service's account keeps between readings, and a reading's budget for single events."""
 
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
