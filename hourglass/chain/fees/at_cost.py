@@ -68,6 +68,8 @@ class AtCostVault(FeeVault):
     contract: Contract = field(default_factory=partial(load_contract, CONTRACT), init=False)
     has_overdraft: bool = field(default=True, kw_only=True)
     """False for the build of release 0.8.0, which also records no projects' parts."""
+    _numbered: list[Address] = field(default_factory=list, init=False, repr=False, compare=False)
+    """The state machine's vaults when they were last read, oldest first."""
     SPENDER_EVENTS: ClassVar = "SpenderAllowed", "Sponsored"
 
     @classmethod
@@ -85,8 +87,11 @@ class AtCostVault(FeeVault):
         return None if vault is None else await cls.at(chain, vault.address)
 
     async def find_replaced(self) -> "AtCostVault | None":
-        """Return the last at-cost vault before this one, or None if there is none or this one is not current."""
-        vaults = await read_numbered_vaults(self.chain)
+        """Return the last at-cost vault before this one, or None if there is none or this one is not current.
+
+        A payer's choices carry over from that vault, even if a vault of an earlier kind came between the two.
+        """
+        vaults = await self._read_numbered()
         if vaults[-1:] != [self.address]:
             return None
         for address in reversed(vaults):
@@ -95,6 +100,20 @@ class AtCostVault(FeeVault):
             if (replaced := await AtCostVault.at(self.chain, address)) is not None:
                 return replaced
         return None
+
+    async def find_previous_address(self) -> Address | None:
+        """Return the vault that the latest switch ended, or None if the state machine has had only one.
+
+        Unlike `find_replaced`, this skips nothing: the vault may be of any kind, or this one if it was set twice.
+        """
+        vaults = await self._read_numbered()
+        return vaults[-2] if len(vaults) > 1 else None
+
+    async def _read_numbered(self) -> list[Address]:
+        """Return the state machine's vaults, oldest first. While this vault stays the last, that reads one slot."""
+        known = self._numbered if self._numbered[-1:] == [self.address] else []
+        self._numbered = await read_numbered_vaults(self.chain, known)
+        return self._numbered
 
     async def terms(self) -> Terms:
         """Return the terms for executions that start now."""

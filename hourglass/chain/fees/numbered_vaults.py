@@ -1,6 +1,6 @@
 """Reads the fee vaults that a state machine has had from its storage, which needs no search of logs."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
@@ -10,10 +10,15 @@ VAULTS_SLOT = 0x4C0FE64D2A4BE66D5B1B91B45209EF06CEB8EB01645E05A767E4E6568282C409
 """The slot of `State.feeVaults`, which has no view."""
 
 
-async def collect_numbered_vaults(read_slot: Callable[[int], Awaitable[bytes]]) -> list[Address]:
-    """Return the vaults, oldest first, given a function that reads a slot of the state machine."""
-    numbered: list[Address] = []
-    for number in range(1, 2**8):
+async def collect_numbered_vaults(
+    read_slot: Callable[[int], Awaitable[bytes]], known: Sequence[Address] = ()
+) -> list[Address]:
+    """Return the vaults, oldest first, given a function that reads a slot of the state machine.
+
+    The list only grows, so the `known` vaults at its start are not read again.
+    """
+    numbered = list(known)
+    for number in range(len(known) + 1, 2**8):
         slot = int.from_bytes(keccak(number.to_bytes(WORD_BYTES) + VAULTS_SLOT.to_bytes(WORD_BYTES)))
         if not any(word := await read_slot(slot)):
             break
@@ -21,7 +26,7 @@ async def collect_numbered_vaults(read_slot: Callable[[int], Awaitable[bytes]]) 
     return numbered
 
 
-async def read_numbered_vaults(chain: Chain) -> list[Address]:
+async def read_numbered_vaults(chain: Chain, known: Sequence[Address] = ()) -> list[Address]:
     """Return the state machine's vaults at the head, oldest first. Raises ChainError."""
     head = await chain.head()
-    return await collect_numbered_vaults(lambda slot: chain.word_at(chain.state_machine, slot, head))
+    return await collect_numbered_vaults(lambda slot: chain.word_at(chain.state_machine, slot, head), known)

@@ -7,7 +7,6 @@ from functools import partial
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.numbered_vaults import read_numbered_vaults
 from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
@@ -85,36 +84,44 @@ class DeliveryPayments:
             f"The delivery costs {ETHER.format_amount(price * gas)}, but {workflow.creator} currently reimburses up to "
             f"{ETHER.format_amount(available)}, at a gas price of at most {format_gwei(cap_wei)}."
         )
-        if not only_paid and (
-            await _margin_covers(vault, workflow, arguments, gas)
-            or (
-                await self._is_in_grace(vault.address, workflow.workflow_id)
-                and await self._was_served_before_switch(workflow, call, arguments, price * gas)
-            )
-        ):
-            return replace(call, subsidy=detail)
-        raise ChainError(Reason.DELIVERY_UNPAID, detail)
+        if only_paid or at_cost is None:
+            raise ChainError(Reason.DELIVERY_UNPAID, detail)
+        if not await _margin_covers(vault, workflow, arguments, gas):
+            is_granted = await self._grant_grace_subsidy(at_cost, workflow, call, arguments, price * gas)
+            if not is_granted:
+                raise ChainError(Reason.DELIVERY_UNPAID, detail)
+        return replace(call, subsidy=detail)
 
-    async def _was_served_before_switch(
-        self, workflow: RegisteredWorkflow, call: DeliverResult, arguments: DeliveryArguments, cost_wei: int
+    async def _grant_grace_subsidy(
+        self,
+        vault: AtCostVault,
+        workflow: RegisteredWorkflow,
+        call: DeliverResult,
+        arguments: DeliveryArguments,
+        cost_wei: int,
     ) -> bool:
-        """Return False if the replaced vault charged gas at cost too, and would not have paid for this delivery.
+        """Subsidize a delivery that the switch of vaults has left unpaid. Return False if it does not qualify.
 
-        A later execution does not count, because whoever pays for its start in the new vault has already moved.
+        If the previous vault charged gas at cost too, a creator's subsidies add up to at most what it would have paid.
         """
-        vaults = await read_numbered_vaults(self.chain)
-        if len(vaults) < 2 or await self._open_at_cost(vaults[-2]) is None:
+        if not await self._is_in_grace(vault.address, workflow.workflow_id):
+            return False
+        address = await vault.find_previous_address()
+        previous = None if address is None else await self._open_at_cost(address)
+        if previous is None:
             return True
-        replaced = FeeVault(self.chain, vaults[-2])
-        if await replaced.escrow(arguments.execution_id) is None:
+        payable_wei = await _read_payable_before_switch(previous, workflow, call, arguments)
+        if payable_wei is None:
             return False
-        allowance = await replaced.allowance(workflow.creator, call.to)
-        # Nothing is taken from those funds, so the deliveries that they have justified are subtracted here.
-        admitted = self._subsidies.get((replaced.address, workflow.creator), {})
-        with_this = admitted | {(arguments.execution_id, arguments.phase_index): cost_wei}
-        if allowance is None or allowance.available < sum(with_this.values()):
+        # Nothing is taken from those funds, so the deliveries that they have justified are counted here. No `await`
+        # may come between reading and storing the count, because deliveries are checked concurrently.
+        funds = previous.address, workflow.creator
+        subsidies = self._subsidies.get(funds, {}) | {
+            (arguments.execution_id, arguments.phase_index): cost_wei
+        }
+        if sum(subsidies.values()) > payable_wei:
             return False
-        self._subsidies.put_most_recent((replaced.address, workflow.creator), with_this)
+        self._subsidies.put_most_recent(funds, subsidies)
         return True
 
     async def _open_at_cost(self, address: Address) -> AtCostVault | None:
@@ -187,6 +194,19 @@ class DeliveryPayments:
             if block is None or block.timestamp < earliest:
                 break
         return None
+
+
+async def _read_payable_before_switch(
+    previous: AtCostVault, workflow: RegisteredWorkflow, call: DeliverResult, arguments: DeliveryArguments
+) -> int | None:
+    """Return the wei that the previous vault would pay for a delivery, or None if it did not serve the execution.
+
+    A later execution does not count, because whoever pays for its start in the new vault has already moved.
+    """
+    if await previous.escrow(arguments.execution_id) is None:
+        return None
+    allowance = await previous.allowance(workflow.creator, call.to)
+    return None if allowance is None else allowance.available
 
 
 async def _margin_covers(
