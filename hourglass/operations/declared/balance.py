@@ -25,7 +25,13 @@ from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.account import return_deposit
-from hourglass.operations.schedules.sponsoring import end_sponsorship, has_emitted, lacks_allowance, sponsor
+from hourglass.operations.schedules.sponsoring import (
+    DeliveryGrant,
+    end_sponsorship,
+    has_emitted,
+    plan_delivery_grant,
+    sponsor,
+)
 from hourglass.workflow.identifiers import Address
 
 DUST_WEI = 10**15
@@ -231,12 +237,15 @@ class BalancePlanner:
         plan = self.plan
         owner = self.payer.address
         part = await self._read_part()
+        grant = None if deliveries is None else await plan_delivery_grant(self.vault, owner, deliveries)
         if deliveries is not None and (
-            await lacks_allowance(self.vault, owner, deliveries)
+            grant is not None
             # The registration may sponsor the deliveries, which must not change the step that was confirmed.
             or (self._spenders and await self.vault.sponsors(owner, deliveries))
         ):
-            self._spenders.append((f"the deliveries of results by {deliveries}", lambda: deliveries))
+            self._spenders.append(
+                (f"the deliveries of results by {deliveries}", lambda: None if grant else deliveries)
+            )
         shared = await part.with_unmoved_projects()
         is_new = await self._is_new(shared)
         adds = is_new and bool(part.others and not part.own)
@@ -254,7 +263,7 @@ class BalancePlanner:
         if self._spenders:
             labels = "; ".join(label for label, _ in self._spenders)
             text = f"Let the balance pay, within its budget, for {labels}."
-            plan.steps.append(Step(self.payer.chain.chain_id, text, self._sponsor))
+            plan.steps.append(Step(self.payer.chain.chain_id, text, partial(self._sponsor, grant)))
         plan.steps += self.later
         if pays_executions:
             others_wei = await self._read_other_spending(review) if part.limit or not per_day else 0
@@ -354,8 +363,10 @@ class BalancePlanner:
         schedules = await open_schedules(self.payer.chain, self.payer.network.chain)
         return 0 if schedules is None else await schedules.read_other_spending(owner, owner, names)
 
-    async def _sponsor(self) -> None:
-        await sponsor(self.payer, self.vault, [spender for _, find in self._spenders if (spender := find())])
+    async def _sponsor(self, grant: DeliveryGrant | None) -> None:
+        await sponsor(
+            self.payer, self.vault, [spender for _, find in self._spenders if (spender := find())], grant
+        )
 
 
 async def plan_delivery_credit(

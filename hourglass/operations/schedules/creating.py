@@ -51,7 +51,7 @@ from hourglass.operations.schedules.reusable import by_preference, can_start, li
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
     is_meant_for_sponsorship,
-    lacks_allowance,
+    plan_delivery_grant,
     read_event_limit,
     sponsor,
 )
@@ -248,6 +248,7 @@ class ScheduleCreator:
         account = self.account
         definition = workflow.definition
         spenders = [schedule.address for schedule in created]
+        grant = None
         deliveries = await open_deliveries(account.chain, account.network.chain)
         if deliveries is not None and self.creator == account.address:
             # A registered definition does not name its consumers.
@@ -259,9 +260,9 @@ class ScheduleCreator:
             ]
             definition = replace(definition, phases=tuple(phases))
             has_results = any(phase.consumer is not None and not phase.is_stream for phase in phases)
-            if has_results and await lacks_allowance(vault, account.address, deliveries.address):
-                spenders.append(deliveries.address)
-        await sponsor(account, vault, spenders)
+            if has_results:
+                grant = await plan_delivery_grant(vault, account.address, deliveries.address)
+        await sponsor(account, vault, spenders, grant)
         service = Service.started_by(definition, starts.rules)
         payer = await vault.account(account.address)
         limits = [schedule.overview.limits for schedule in created if schedule.overview.is_for_events]

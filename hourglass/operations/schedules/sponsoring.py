@@ -1,8 +1,8 @@
 """Lets an owner's balance in an `AtCostVault` pay for its schedules, its renewal account and its deliveries."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
-from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
@@ -21,6 +21,20 @@ EARLIER_SCHEDULES_NOTE = (
     "schedule needs its own deposit, and a start's whole deposit for gas counts against its daily limit: see `starts "
     "per day` in `hourglass schedule show`. To change that, the AVS's owner moves the schedules to a new contract."
 )
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryGrant:
+    """The permission to spend an owner's balance that `Deliveries` is about to get."""
+
+    deliveries: Address
+    carried_wei: int | None = None
+    """The daily limit that carries over from the replaced vault, or None if only the budget limits deliveries."""
+
+    @property
+    def is_sponsorship(self) -> bool:
+        """True if deliveries may spend the whole budget."""
+        return self.carried_wei is None
 
 
 def is_meant_for_sponsorship(limits: SpendingLimits | None) -> bool:
@@ -50,22 +64,25 @@ async def find_budgeted_vault(chain: EvmChain, owner: Address) -> AtCostVault | 
     return vault if vault is not None and await vault.budget(owner) else None
 
 
-async def lacks_allowance(vault: AtCostVault, owner: Address, spender: Address) -> bool:
-    """Return True if the owner does not sponsor the spender, and has never set its daily limit. Raises ChainError.
+async def plan_delivery_grant(
+    vault: AtCostVault, owner: Address, deliveries: Address
+) -> DeliveryGrant | None:
+    """Return the permission that deliveries lack, or None if the owner's own choice stands. Raises ChainError.
 
-    A limit of zero in the replaced vault counts too, so that a switch of vaults undoes no revocation.
+    A switch of vaults undoes no choice: a daily limit in the replaced vault carries over, and so does a revocation.
     """
-    if await vault.sponsors(owner, spender) or await has_emitted(vault, "SpenderAllowed", owner, spender):
-        return False
+    if await vault.sponsors(owner, deliveries) or await has_emitted(
+        vault, "SpenderAllowed", owner, deliveries
+    ):
+        return None
     replaced = await vault.find_replaced()
-    return replaced is None or not await _has_revoked(replaced, owner, spender)
-
-
-async def _has_revoked(vault: AtCostVault, owner: Address, spender: Address) -> bool:
-    allowance = await vault.allowance(owner, spender)
-    if await vault.sponsors(owner, spender) or (allowance is not None and allowance.per_day):
-        return False
-    return await has_emitted(vault, "SpenderAllowed", owner, spender)
+    if replaced is None or await replaced.sponsors(owner, deliveries):
+        return DeliveryGrant(deliveries)
+    allowance = await replaced.allowance(owner, deliveries)
+    if allowance is not None and allowance.per_day:
+        return DeliveryGrant(deliveries, allowance.per_day)
+    is_revoked = await has_emitted(replaced, "SpenderAllowed", owner, deliveries)
+    return None if is_revoked else DeliveryGrant(deliveries)
 
 
 async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool:
@@ -75,50 +92,39 @@ async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool
     return bool([entry async for entry in vault.events(event, first, last, *indexed)])
 
 
-async def sponsor(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
-    """Sponsor the spenders that are not sponsored yet, also in a prepared next vault. Raises ChainError.
+async def sponsor(
+    payer: Payer, vault: AtCostVault, spenders: Sequence[Address], grant: DeliveryGrant | None = None
+) -> int:
+    """Sponsor the spenders that are not sponsored yet, also in a prepared next vault, and apply a planned grant.
 
-    Deliveries that had a daily limit in the replaced vault get that limit instead.
+    Return the gas used in `vault`. Raises ChainError.
     """
-    address = payer.network.chain.deliveries
-    deliveries = None if address is None else Address.parse(address)
-    if (
-        deliveries is not None
-        and deliveries in spenders
-        and await _carry_over_limit(payer, vault, deliveries)
-    ):
-        spenders = [spender for spender in spenders if spender != deliveries]
-    await sponsor_in(payer, vault, spenders)
-    await _copy_sponsorship(payer, vault, spenders)
-
-
-async def _carry_over_limit(payer: Payer, vault: AtCostVault, deliveries: Address) -> Receipt | None:
-    """Set the daily limit that deliveries had in the replaced vault. Return None if they had none.
-
-    Sponsoring them instead would raise that limit to the whole budget.
-    """
-    replaced = await vault.find_replaced()
-    if replaced is None or await replaced.sponsors(payer.address, deliveries):
-        return None
-    allowance = await replaced.allowance(payer.address, deliveries)
-    if allowance is None or not allowance.per_day or await vault.sponsors(payer.address, deliveries):
-        return None
-    payer.progress.note(
-        f"Deliveries keep their daily limit from the replaced vault: {ETHER.format_amount(allowance.per_day)}."
-    )
-    return await payer.send(vault.build_allow_call(deliveries, allowance.per_day))
-
-
-async def _copy_sponsorship(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
+    gas_used = 0
+    if grant is not None:
+        if grant.carried_wei is None:
+            spenders = [*spenders, grant.deliveries]
+        else:
+            gas_used += await _carry_over_limit(payer, vault, grant.deliveries, grant.carried_wei)
+    gas_used += await sponsor_in(payer, vault, spenders)
     if spenders and (successor := await find_prepared_vault(payer, vault)) is not None:
         await sponsor_in(payer, successor, spenders)
+    return gas_used
 
 
-async def sponsor_in(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> None:
-    """Sponsor the spenders that are not sponsored yet, in this vault only. Raises ChainError."""
+async def _carry_over_limit(payer: Payer, vault: AtCostVault, deliveries: Address, per_day_wei: int) -> int:
+    """Set the daily limit that deliveries had in the replaced vault, and return the gas used."""
+    payer.progress.note(
+        f"Deliveries keep their daily limit from the replaced vault: {ETHER.format_amount(per_day_wei)}."
+    )
+    return (await payer.send(vault.build_allow_call(deliveries, per_day_wei))).gas_used
+
+
+async def sponsor_in(payer: Payer, vault: AtCostVault, spenders: Sequence[Address]) -> int:
+    """Sponsor the spenders that are not sponsored yet, in this vault only. Return the gas used. Raises ChainError."""
     new = [spender for spender in dict.fromkeys(spenders) if not await vault.sponsors(payer.address, spender)]
-    if new:
-        await payer.send(vault.build_sponsor_call(new))
+    if not new:
+        return 0
+    return (await payer.send(vault.build_sponsor_call(new))).gas_used
 
 
 async def end_sponsorship(payer: Payer, account: Address) -> None:
@@ -143,17 +149,15 @@ async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> in
     allowance = await vault.allowance(payer.address, deliveries)
     if allowance is not None and allowance.per_day:
         return 0
-    if not await lacks_allowance(vault, payer.address, deliveries):
+    if (grant := await plan_delivery_grant(vault, payer.address, deliveries)) is None:
         return 0
-    if (carried := await _carry_over_limit(payer, vault, deliveries)) is not None:
-        return carried.gas_used
-    receipt = await payer.sender.send(vault.build_sponsor_call([deliveries]))
-    await _copy_sponsorship(payer, vault, [deliveries])
-    payer.progress.note(
-        "Your balance in the fee vault now pays for the gas of deliveries, within its daily budget. Aggregators "
-        "deliver only while it does: see `hourglass fees deposit`."
-    )
-    return receipt.gas_used
+    gas_used = await sponsor(payer, vault, [], grant)
+    if grant.is_sponsorship:
+        payer.progress.note(
+            "Your balance in the fee vault now pays for the gas of deliveries, within its daily budget. Aggregators "
+            "deliver only while it does: see `hourglass fees deposit`."
+        )
+    return gas_used
 
 
 async def explain_unpaid_deliveries(payer: Payer, deliveries: Address) -> str:

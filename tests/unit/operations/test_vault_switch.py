@@ -25,7 +25,8 @@ from hourglass.operations.pay import prepared_vault
 from hourglass.operations.pay.credit import allow_spender, deposit_to_balance
 from hourglass.operations.progress import Progress
 from hourglass.operations.review.exposure import Exposure
-from hourglass.operations.schedules.sponsoring import end_sponsorship, sponsor
+from hourglass.operations.schedules import sponsoring
+from hourglass.operations.schedules.sponsoring import end_sponsorship, plan_delivery_grant, sponsor
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 ETHER = 10**18
@@ -97,8 +98,9 @@ class World:
     """The real operations on two vaults in memory. The account has one ether and a budget in the old vault."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        async def send(call: Callable[[], None], *_: str) -> None:
+        async def send(call: Callable[[], None], *_: str) -> SimpleNamespace:
             call()
+            return SimpleNamespace(gas_used=1)
 
         async def search(vault: MemoryVault, *_: object) -> list[dict[str, Address]]:
             return [{"spender": spender} for spender in vault.limits]
@@ -398,6 +400,46 @@ async def test_closing_after_the_switch_gives_up_a_share_once(
             await step.apply()
         assert (world.new.per_day, world.old.per_day) == (limit, 6)
         assert (await read_part(world.old, closed)).own == 0
+
+
+def complete_switch(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the new vault the current one."""
+
+    async def has_emitted(vault: MemoryVault, event: str, _owner: Address, spender: Address) -> bool:
+        assert event == "SpenderAllowed"
+        return vault.limits.get(spender, SPONSORED) != SPONSORED
+
+    monkeypatch.setattr(sponsoring, "has_emitted", has_emitted)
+    monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([OLD, NEW]))
+    monkeypatch.setattr(AtCostVault, "at", returning(world.old))
+    monkeypatch.setattr(prepared_vault, "find_successor", returning(None))
+
+
+@pytest.mark.parametrize(
+    ("old_limit", "new_limit", "limit"),
+    [
+        (None, None, SPONSORED),
+        (SPONSORED, None, SPONSORED),
+        (7, None, 7),
+        (0, None, None),
+        (7, 3, 3),
+        (7, 0, 0),
+    ],
+    ids=["no choice", "sponsored", "limited", "revoked", "limited again", "revoked since"],
+)
+async def test_deliveries_get_the_owners_latest_choice_after_the_switch(
+    world: World,
+    monkeypatch: pytest.MonkeyPatch,
+    old_limit: int | None,
+    new_limit: int | None,
+    limit: int | None,
+) -> None:
+    complete_switch(world, monkeypatch)
+    world.old.limits = {} if old_limit is None else {DELIVERIES: old_limit}
+    world.new.limits = {} if new_limit is None else {DELIVERIES: new_limit}
+    await sponsor(world.payer, world.new, [SCHEDULE], await plan_delivery_grant(world.new, OWNER, DELIVERIES))
+    assert (world.new.limits.get(DELIVERIES), world.new.limits[SCHEDULE]) == (limit, SPONSORED)
+    assert await plan_delivery_grant(world.new, OWNER, DELIVERIES) is None
 
 
 @pytest.mark.parametrize(("budget", "replaced", "per_day"), [(1, 0, 3), (0, 0, 10), (1, 20, 23)])
