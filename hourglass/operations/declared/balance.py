@@ -26,7 +26,6 @@ from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.account import return_deposit
 from hourglass.operations.schedules.sponsoring import (
-    DeliveryGrant,
     end_sponsorship,
     has_emitted,
     plan_delivery_grant,
@@ -239,13 +238,11 @@ class BalancePlanner:
         part = await self._read_part()
         grant = None if deliveries is None else await plan_delivery_grant(self.vault, owner, deliveries)
         if deliveries is not None and (
-            grant is not None
+            (grant is not None and grant.is_sponsorship)
             # The registration may sponsor the deliveries, which must not change the step that was confirmed.
             or (self._spenders and await self.vault.sponsors(owner, deliveries))
         ):
-            self._spenders.append(
-                (f"the deliveries of results by {deliveries}", lambda: None if grant else deliveries)
-            )
+            self._spenders.append((f"the deliveries of results by {deliveries}", lambda: deliveries))
         shared = await part.with_unmoved_projects()
         is_new = await self._is_new(shared)
         adds = is_new and bool(part.others and not part.own)
@@ -256,14 +253,21 @@ class BalancePlanner:
             is_optional = not wei and part.is_recorded(own) and await self._has_budget_of_0_8(part)
             plan.steps.insert(self._first_step, replace(step, is_optional=is_optional))
         plan.balance = BalanceTerms(
-            self.budget.deposit, own, per_day, part.balance + wei, bool(self._spenders)
+            self.budget.deposit, own, per_day, part.balance + wei, bool(self._spenders or grant)
         )
         is_capped = await is_latest_vault(self.vault)
         plan.exposure = Exposure(part.balance + wei, per_day, is_capped)
+        if grant is not None and grant.carried_wei is not None:
+            limit = ETHER.format_amount(grant.carried_wei)
+            text = (
+                f"Let the deliveries of results by {deliveries} cost {limit} a day, as in the replaced vault."
+            )
+            carry_over = partial(sponsor, self.payer, self.vault, [], grant)
+            plan.steps.append(Step(self.payer.chain.chain_id, text, carry_over))
         if self._spenders:
             labels = "; ".join(label for label, _ in self._spenders)
             text = f"Let the balance pay, within its budget, for {labels}."
-            plan.steps.append(Step(self.payer.chain.chain_id, text, partial(self._sponsor, grant)))
+            plan.steps.append(Step(self.payer.chain.chain_id, text, self._sponsor))
         plan.steps += self.later
         if pays_executions:
             others_wei = await self._read_other_spending(review) if part.limit or not per_day else 0
@@ -363,10 +367,8 @@ class BalancePlanner:
         schedules = await open_schedules(self.payer.chain, self.payer.network.chain)
         return 0 if schedules is None else await schedules.read_other_spending(owner, owner, names)
 
-    async def _sponsor(self, grant: DeliveryGrant | None) -> None:
-        await sponsor(
-            self.payer, self.vault, [spender for _, find in self._spenders if (spender := find())], grant
-        )
+    async def _sponsor(self) -> None:
+        await sponsor(self.payer, self.vault, [spender for _, find in self._spenders if (spender := find())])
 
 
 async def plan_delivery_credit(

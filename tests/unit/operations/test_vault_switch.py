@@ -17,13 +17,15 @@ from hourglass.chain.fees.vault_switch import SPONSORED, Standing, VaultSwitch
 from hourglass.extensions.services.facts import ServiceFacts
 from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.rules.outlook import NOTE, judge_vault_switch
+from hourglass.operations.declared import balance as declared_balance
 from hourglass.operations.declared import vault_move
-from hourglass.operations.declared.balance import Part
+from hourglass.operations.declared.balance import BalancePlanner, Part
 from hourglass.operations.declared.plan import BalanceTerms, Plan
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.pay import prepared_vault
 from hourglass.operations.pay.credit import allow_spender, deposit_to_balance
 from hourglass.operations.progress import Progress
+from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.schedules import sponsoring
 from hourglass.operations.schedules.sponsoring import end_sponsorship, plan_delivery_grant, sponsor
@@ -440,6 +442,34 @@ async def test_deliveries_get_the_owners_latest_choice_after_the_switch(
     await sponsor(world.payer, world.new, [SCHEDULE], await plan_delivery_grant(world.new, OWNER, DELIVERIES))
     assert (world.new.limits.get(DELIVERIES), world.new.limits[SCHEDULE]) == (limit, SPONSORED)
     assert await plan_delivery_grant(world.new, OWNER, DELIVERIES) is None
+
+
+async def test_a_plan_names_the_carried_limit_and_needs_no_new_consent_once_it_is_set(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def plan_balance() -> Plan:
+        plan = Plan()
+        planner = BalancePlanner(
+            plan, world.payer, world.new, Budget(deposit="1 ether", per_day="1 ether"), ["first"]
+        )
+        planner.add_new("the schedule", lambda: SCHEDULE)
+        review: Any = SimpleNamespace(forecast=SimpleNamespace(advised_budget=ETHER))
+        await planner.add_steps(DELIVERIES, review, pays_executions=False)
+        return plan
+
+    complete_switch(world, monkeypatch)
+    monkeypatch.setattr(declared_balance, "is_latest_vault", returning(True))
+    world.old.limits = {DELIVERIES: ETHER // 100}
+    payment, limit, sponsorship = (await plan_balance()).steps
+    assert f"{DELIVERIES} cost 0.01 ETH a day" in limit.description
+    assert str(DELIVERIES) not in sponsorship.description
+
+    assert limit.apply is not None
+    await limit.apply()
+    assert [step.terms for step in (await plan_balance()).steps] == [payment.terms, sponsorship.terms]
+    assert sponsorship.apply is not None
+    await sponsorship.apply()
+    assert world.new.limits == {DELIVERIES: ETHER // 100, SCHEDULE: SPONSORED}
 
 
 @pytest.mark.parametrize(("budget", "replaced", "per_day"), [(1, 0, 3), (0, 0, 10), (1, 20, 23)])
