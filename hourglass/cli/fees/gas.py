@@ -236,6 +236,9 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             for address in EARLIER_GAS_DEPOSITS
         ]
         account = await deposits.account(sponsor)
+        unused_wei = (
+            0 if deposits.is_current else (await GasDeposits(chain, deposits.block).account(sponsor)).balance
+        )
         targets = await deposits.targets(sponsor)
         reserves = {
             address: reserve
@@ -270,6 +273,11 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         print_warning(
             f"An earlier release's contract holds {ETHER.format_amount(earlier_wei)}. `hourglass doctor` names "
             "what it lacks. Its owner should run `hourglass gas move`."
+        )
+    if unused_wei:
+        print_warning(
+            f"This release's contract holds another {ETHER.format_amount(unused_wei)}, as after an interrupted move. "
+            "That ether is not in the balance above, and pays for nothing until `hourglass gas move` has finished."
         )
     if account.per_day:
         for feed, reserve in reserves.items():

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import yaml
@@ -21,6 +22,7 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GAS_DEPOSITS_0_6, Ga
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.operations import gas_move
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
 
@@ -101,6 +103,23 @@ async def test_an_earlier_deposit_is_served_until_it_moves_with_its_settings(spo
         assert "hourglass gas move" not in notes
         assert await sponsor.balances() == [0, 2 * ETHER]
     assert await sponsor.paying_contract() == GAS_DEPOSITS
+
+
+async def test_the_moved_half_of_an_interrupted_move_is_shown(
+    sponsor: Sponsor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await sponsor.world.send(build_call(GAS_DEPOSITS_0_6, "setTerms", ETHER, 10**11, [RELAYER]))
+    with monkeypatch.context() as interruption:
+        interruption.setattr(gas_move, "send_terms", AsyncMock())
+        interruption.setattr(gas_move, "_move_rest", AsyncMock())
+        await sponsor.gas("move")
+    shown, notes = await sponsor.gas("show")
+    assert shown["balance"] == "0.5 ETH"
+    assert "holds another 0.5 ETH" in " ".join(notes.split())
+
+    shown, notes = await sponsor.gas("move")
+    assert shown["balance"] == "1 ETH"
+    assert "holds another" not in " ".join(notes.split())
 
 
 async def test_the_earlier_contract_pays_nothing_after_the_move(sponsor: Sponsor) -> None:
