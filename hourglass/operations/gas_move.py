@@ -14,6 +14,7 @@ from hourglass.chain.fees.gas_deposits import (
     GasDeposits,
     can_have_reserve,
 )
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ChainError
 from hourglass.operations.aggregator_features import check_new_deposit
@@ -179,6 +180,8 @@ async def _plan_terms(
         if not reserve.is_set and address in feeds:
             keys = await read_pushed_keys(await connect_source(), payer.chain, address)
             reserve = choose_reserve(reserve, None, keys, account.balance - reserve.all_reserves, len(feeds))
+            if reserve.is_set:
+                payer.progress.note(_describe_default_reserve(address, reserve, payer.chain.chain_id))
         if reserve.is_set:
             by_hand = await earlier.is_chosen(payer.address, address, reserve)
             changes.append(partial(set_reserve, payer, GAS_DEPOSITS, address, reserve, by_hand))
@@ -192,3 +195,11 @@ async def _plan_terms(
         *changes,
         partial(send_terms, payer, GAS_DEPOSITS, account.per_day, account.max_gas_price, relayers),
     ]
+
+
+def _describe_default_reserve(feed: Address, reserve: GasReserve, chain_id: int) -> str:
+    return (
+        f"The move reserves {ETHER.format_amount(reserve.size)} of the gas deposit for halts and large moves of the "
+        f"feed {feed}, at any gas price and on top of the daily limit. To change that, run "
+        f"`hourglass gas cover {feed} --reserve ETHER --chain {chain_id}`."
+    )

@@ -41,6 +41,30 @@ async def test_a_resumed_move_ends_a_cover_that_was_revoked_meanwhile(
     send.assert_called_once_with(payer, gas_move.GAS_DEPOSITS, "setTarget", revoked, 0, 0)
 
 
+@pytest.mark.parametrize(
+    ("reserve", "balance_wei", "is_added"),
+    [
+        (GasReserve(), 10**18, True),
+        (GasReserve(), 0, False),
+        (GasReserve(size=5, is_set=True), 10**18, False),
+    ],
+    ids=["no reserve", "nothing to reserve", "a copied reserve"],
+)
+async def test_a_move_names_only_a_reserve_that_it_adds(
+    earlier: AsyncMock, monkeypatch: pytest.MonkeyPatch, reserve: GasReserve, balance_wei: int, is_added: bool
+) -> None:
+    monkeypatch.setattr(gas_move, "can_have_reserve", AsyncMock(return_value=True))
+    monkeypatch.setattr(gas_move, "read_pushed_keys", AsyncMock(return_value=frozenset()))
+    earlier.account.return_value = GasAccount(balance=balance_wei, per_day=10)
+    earlier.targets.return_value = {"FEED": Mock()}
+    earlier.reserve.return_value = reserve
+    payer = Mock()
+    await gas_move._plan_terms(payer, earlier, AsyncMock())
+    notes = [call.args[0] for call in payer.progress.note.call_args_list]
+    assert len(notes) == is_added
+    assert all("0.5 ETH" in note and "FEED" in note for note in notes)
+
+
 async def test_a_move_does_not_share_a_safes_transaction_with_earlier_steps(
     earlier: AsyncMock, send: AsyncMock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
