@@ -60,7 +60,7 @@ class VaultSwitch:
 
     @property
     def all_starts_wei(self) -> int:
-        """What the account's starts take from the balance if they fall on one day."""
+        """The wei that the account's starts take from the balance if they fall on one day."""
         return self.declared_locks_wei + sum(self.locks_by_workflow.values())
 
     @property
@@ -156,7 +156,7 @@ class VaultSwitch:
 
     @property
     def advice(self) -> str:
-        """What the account's owner should do before the switch."""
+        """A sentence with the action that the account's owner should take before the switch, if any."""
         if not self.list_differences():
             return "The account is ready for it."
         if not self.current.is_paying:

@@ -18,7 +18,7 @@ class Money:
     contract: Address
     """The contract's address."""
     description: str
-    """What the money is, such as "the gas deposit"."""
+    """A name for the money, such as "the gas deposit"."""
     amount: int
     """The amount in wei, or in the token's smallest unit. For pending money, the most that can return."""
     currency: Currency = ETHER

@@ -72,7 +72,10 @@ class Withdrawal:
         return self.tokens is None or credit.token in self.tokens
 
     async def _keeps_current(self) -> bool:
-        """Whoever collects from a replaced vault does not expect a service to stop."""
+        """Return True, with a note, if the current vault's balance stays because an active schedule needs it.
+
+        A payer that collects from a replaced vault does not expect a service to stop.
+        """
         if self.is_named or (kept := await find_balance_in_use(self.payer)) is None:
             return False
         self.payer.progress.note(
