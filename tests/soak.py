@@ -1,9 +1,10 @@
-"""`make soak`: run the checks that take too long for CI, one step after the other.
+"""`make soak`: run the checks that take too long for CI.
 
     PYTHONPATH=tests python -m soak [STEP ...]
 
-The run continues after a failed step, and ends with a table of each step's duration and result. No step repeats a test
-of `.ci/run` unchanged. To run longer, set SEEDS (simulations), LIVES (for each template), OUTAGES (cases of the sweep),
+Steps that depend on real time run first, each alone. The others then run side by side, so that no core is idle. The run
+continues after a failed step, and ends with a table of each step's duration and result. No step repeats a test of
+`.ci/run` unchanged. To run longer, set SEEDS (simulations), LIVES (for each template), OUTAGES (cases of the sweep),
 INPUTS (for each decoder) and SECONDS_TO_RUN (each run of real processes).
 """
 
@@ -13,7 +14,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from rich.console import Console
@@ -26,7 +29,8 @@ SEEDS, INPUTS, SECONDS = (
 )
 PYTHON = sys.executable
 HOURGLASS = str(Path(PYTHON).with_name("hourglass"))
-WORKERS = str((os.cpu_count() or 1) + 2)
+CORES = os.cpu_count() or 1
+WORKERS = str(CORES + 2)
 PYTEST = (PYTHON, "-m", "pytest", "-q", "-n", WORKERS, "--dist", "worksteal")
 RANDOMIZED = tuple(
     str(path.relative_to(ROOT))
@@ -38,19 +42,12 @@ RANDOMIZED = tuple(
     )
 )
 """The test files whose number of random cases depends on EFFORT."""
-STEPS: dict[str, tuple[str, ...]] = {
+REAL_TIME_STEPS: dict[str, tuple[str, ...]] = {
     "sweeps": (*PYTEST, "-m", "soak", "--ignore", "tests/amsterdam", "--ignore", "tests/kubelet"),
     "randomized": ("env", "EFFORT=1", *PYTEST, *RANDOMIZED),
     "lowest": ("make", "--no-print-directory", "test-lowest"),
     "amsterdam": (PYTHON, "-m", "amsterdam", "-q", "-n", WORKERS, "--dist", "worksteal"),
     "kubelet": (PYTHON, "-m", "kubelet", "-v"),
-    "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
-    "handovers": (HOURGLASS, "sim", "--own-tables", "--seeds", "60", "--operators", "5", "--phases", "2"),
-    "lives": (PYTHON, "-m", "life", "--seeds", os.environ.get("LIVES", "1")),
-    "two-chains": (PYTHON, "-m", "life", "two-chains", "--seeds", os.environ.get("LIVES", "1")),
-    "outages": (PYTHON, "-m", "outages", "--seed", "1", "--cases", os.environ.get("OUTAGES", "500")),
-    # A tick of every second makes this stream six times as costly as the template's other one.
-    "markets": (PYTHON, "-m", "life", "markets", "--days", "20"),
     "fuzzing": (PYTHON, "-m", "fuzzing", "--seconds", "5", "--inputs", INPUTS),
     "executions": (PYTHON, "-m", "e2e.soak", SECONDS),
     "chaos": (PYTHON, "-m", "e2e.chaos", "--seconds", SECONDS),
@@ -60,8 +57,20 @@ STEPS: dict[str, tuple[str, ...]] = {
     "restarts": (PYTHON, "-m", "e2e.rolling_restarts"),
     "endurance": (PYTHON, "-m", "e2e.chaos.endurance", "--seconds", SECONDS),
     "mutants": (PYTHON, "-m", "mutants"),
-    "proofs": (PYTHON, "-m", "proofs"),
 }
+"""The steps that have deadlines or measure delays, which another step's load would falsify."""
+COMPUTING_STEPS: dict[str, tuple[str, ...]] = {
+    "proofs": (PYTHON, "-m", "proofs"),
+    # A tick of every second makes this stream six times as costly as the template's other one.
+    "markets": (PYTHON, "-m", "life", "markets", "--days", "20"),
+    "two-chains": (PYTHON, "-m", "life", "two-chains", "--seeds", os.environ.get("LIVES", "1")),
+    "outages": (PYTHON, "-m", "outages", "--seed", "1", "--cases", os.environ.get("OUTAGES", "500")),
+    "lives": (PYTHON, "-m", "life", "--seeds", os.environ.get("LIVES", "1")),
+    "handovers": (HOURGLASS, "sim", "--own-tables", "--seeds", "60", "--operators", "5", "--phases", "2"),
+    "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
+}
+"""The steps that load only slows down. Those that use one core come first, so that the others fill the gaps."""
+STEPS = REAL_TIME_STEPS | COMPUTING_STEPS
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,14 +82,30 @@ class StepResult:
     code: int
 
 
-def run(name: str) -> StepResult:
-    """Run one step without capturing its output."""
-    sys.stdout.write(f"\n── {name}: {' '.join(STEPS[name])}\n")
+def write(text: str) -> None:
+    sys.stdout.write(text)
     sys.stdout.flush()
+
+
+def run(name: str, *, is_alone: bool) -> StepResult:
+    """Run one step. Unless it runs alone, each line of its output begins with its name."""
+    write(f"\n── {name}: {' '.join(STEPS[name])}\n")
     settings = {"PATIENCE": "4", "PYTHONPATH": f"{ROOT / 'tests'}"} | os.environ
+    output = None if is_alone else subprocess.PIPE
+    errors = None if is_alone else subprocess.STDOUT
     begun = time.monotonic()
-    code = subprocess.run(STEPS[name], cwd=ROOT, env=settings, check=False).returncode
-    return StepResult(name, time.monotonic() - begun, code)
+    with subprocess.Popen(
+        STEPS[name], cwd=ROOT, env=settings, stdout=output, stderr=errors, text=True, errors="replace"
+    ) as step:
+        for line in step.stdout or ():
+            write(f"{name}: {line}")
+    return StepResult(name, time.monotonic() - begun, step.returncode)
+
+
+def run_side_by_side(names: Sequence[str]) -> list[StepResult]:
+    """Run one step for each core at a time."""
+    with ThreadPoolExecutor(CORES) as pool:
+        return list(pool.map(partial(run, is_alone=len(names) == 1), names))
 
 
 def build_summary(results: Sequence[StepResult]) -> Table:
@@ -101,7 +126,8 @@ def main() -> int:
     if unknown := set(wanted) - STEPS.keys():
         sys.stderr.write(f"There is no step {min(unknown)}: choose from {', '.join(STEPS)}.\n")
         return 2
-    results = [run(name) for name in wanted]
+    results = [run(name, is_alone=True) for name in wanted if name not in COMPUTING_STEPS]
+    results += run_side_by_side([name for name in wanted if name in COMPUTING_STEPS])
     Console().print(build_summary(results))
     return int(any(step.code for step in results))
 
