@@ -1,7 +1,7 @@
 """Deploys a new state machine with its extensions, and a new registrar."""
 
 from hourglass.avs.deployment import AvsSite
-from hourglass.avs.direct.transactions import deploy_anew
+from hourglass.avs.direct.transactions import deploy_new_instance
 from hourglass.avs.planning.direct import DirectSetup, plan_direct
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
@@ -23,4 +23,4 @@ async def deploy_core(payer: Payer, setup: DirectSetup, salt: bytes) -> AvsSite:
 
 async def deploy_registrar(payer: Payer, allocation_manager: Address, avs: Address) -> Address:
     """Deploy the contract through which EigenLayer admits an AVS's operators. Raises ConfigError or ChainError."""
-    return await deploy_anew(payer, REGISTRAR, str(allocation_manager), str(avs))
+    return await deploy_new_instance(payer, REGISTRAR, str(allocation_manager), str(avs))

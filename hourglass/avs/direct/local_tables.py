@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Generic, TypeVar
 
-from hourglass.avs.direct.transactions import call_contract, deploy_anew
+from hourglass.avs.direct.transactions import call_contract, deploy_new_instance
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.operations.payer import Payer
@@ -37,7 +37,9 @@ class TableMember(Generic[Key]):
 async def deploy_tables(payer: Payer) -> LocalTables:
     """Deploy both tables, with the payer as their owner. Raises ConfigError or ChainError."""
     owner = str(payer.address)
-    return LocalTables(await deploy_anew(payer, TABLE, owner), await deploy_anew(payer, ECDSA_TABLE, owner))
+    return LocalTables(
+        await deploy_new_instance(payer, TABLE, owner), await deploy_new_instance(payer, ECDSA_TABLE, owner)
+    )
 
 
 async def publish_bn254_set(

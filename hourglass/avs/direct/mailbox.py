@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from hourglass.avs.direct.local_tables import LocalTables
-from hourglass.avs.direct.transactions import call_contract, deploy_anew
+from hourglass.avs.direct.transactions import call_contract, deploy_new_instance
 from hourglass.chain.calls import Receipt
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.operations.payer import Payer
@@ -47,7 +47,7 @@ async def deploy_local_mailbox(
     payer: Payer, tables: LocalTables, key: OperatorSetId, terms: TaskTerms
 ) -> Address:
     """Deploy a mailbox that uses local operator tables, and configure a set in it. Raises ConfigError or ChainError."""
-    mailbox = await deploy_anew(payer, MAILBOX, str(tables.bn254), str(tables.ecdsa))
+    mailbox = await deploy_new_instance(payer, MAILBOX, str(tables.bn254), str(tables.ecdsa))
     owner = str(payer.address)
     await call_contract(payer, MAILBOX, mailbox, "initialize", owner, NO_FEE, owner)
     await configure_tasks(payer, mailbox, key, terms)
@@ -55,8 +55,8 @@ async def deploy_local_mailbox(
 
 
 async def configure_tasks(payer: Payer, mailbox: Address, key: OperatorSetId, terms: TaskTerms) -> None:
-    """Set an operator set's task configuration, with a new hook that charges no fee. Raises as `deploy_anew` does."""
-    hook = await deploy_anew(payer, HOOK, NO_FEE)
+    """Set an operator set's task configuration, with a new hook that charges no fee. Raises as `deploy_new_instance` does."""
+    hook = await deploy_new_instance(payer, HOOK, NO_FEE)
     set_key = (str(key.avs), key.number)
     await call_contract(
         payer, MAILBOX, mailbox, "setExecutorOperatorSetTaskConfig", set_key, terms.as_tuple(hook)

@@ -8,7 +8,7 @@ from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 
-async def deploy_anew(payer: Payer, contract: str, *arguments: object) -> Address:
+async def deploy_new_instance(payer: Payer, contract: str, *arguments: object) -> Address:
     """Deploy a new contract, and return its address. Raises ConfigError or ChainError."""
     payer.progress.note(f"On chain {payer.chain.chain_id}: deploying {contract}")
     # Use a random salt, so that an earlier deployment of the same code, with its old state, is not reused.
