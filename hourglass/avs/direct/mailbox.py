@@ -55,7 +55,10 @@ async def deploy_local_mailbox(
 
 
 async def configure_tasks(payer: Payer, mailbox: Address, key: OperatorSetId, terms: TaskTerms) -> None:
-    """Set an operator set's task configuration, with a new hook that charges no fee. Raises as `deploy_new_instance` does."""
+    """Set an operator set's task configuration, with a new hook that charges no fee.
+
+    Raises ConfigError or ChainError.
+    """
     hook = await deploy_new_instance(payer, HOOK, NO_FEE)
     set_key = (str(key.avs), key.number)
     await call_contract(
