@@ -14,7 +14,7 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.devtools.simulator.consumers import set_consumer_call
-from hourglass.devtools.simulator.network import derive_account
+from hourglass.devtools.simulator.identities import derive_account
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations import gas_deposits

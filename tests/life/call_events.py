@@ -6,7 +6,7 @@ from itertools import count
 from random import Random
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
-from hourglass.devtools.simulator.network import derive_account
+from hourglass.devtools.simulator.identities import derive_account
 from hourglass.testing.fakes.chain.at_cost.state import DELIVERY_GAS
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from life import money, oracle

@@ -13,7 +13,7 @@ from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import DistantChain
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
-from hourglass.devtools.simulator.network import derive_account
+from hourglass.devtools.simulator.identities import derive_account
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import build_mock_contracts

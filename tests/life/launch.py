@@ -14,7 +14,7 @@ from support.guides.pages import uncomment_funding
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.cli.avs.init import STALENESS
-from hourglass.devtools.simulator.network import derive_account
+from hourglass.devtools.simulator.identities import derive_account
 from hourglass.operations.feeds.bounds import parse_bound_options
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.project.funding_settings import FundingConfig

@@ -13,7 +13,7 @@ from aggregator.extensions.fees.record_store import MemoryStore
 from aggregator.extensions.registry import aggregator_extensions
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.devtools.bench.distant_network import DistantBus
-from hourglass.devtools.simulator.network import derive_account, derive_bls_key
+from hourglass.devtools.simulator.identities import derive_account, derive_bls_key
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link
 from hourglass.testing.fakes.chain.chain import read_memory_table

@@ -7,7 +7,7 @@ from simulation.known_keys import CACHE_SIZE, check_pairings_with_known_keys
 
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate import ecdsa
-from hourglass.devtools.simulator import network
+from hourglass.devtools.simulator import node_wiring
 from hourglass.testing import memory_settings
 
 
@@ -22,4 +22,4 @@ def _share_signature_checks(monkeypatch: pytest.MonkeyPatch) -> None:
 def no_confirmations(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let agents sign in an attempt's start block, for a test whose script counts ticks or blocks from there."""
     monkeypatch.setattr(memory_settings, "joined_agent_chain", lambda: {"confirmations": 0})
-    monkeypatch.setattr(network, "_agent_config", network._agent_config.__wrapped__)
+    monkeypatch.setattr(node_wiring, "_agent_config", node_wiring._agent_config.__wrapped__)

@@ -9,7 +9,8 @@ from agent.node_io import NodeIO
 from agent.rules.checks import AggregatorMessage, Rejection
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.devtools.simulator import network as world
-from hourglass.devtools.simulator.network import SimulatedNetwork, derive_account
+from hourglass.devtools.simulator.identities import derive_account
+from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import Plan, generate_stakes
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario
 from hourglass.reasons import Reason

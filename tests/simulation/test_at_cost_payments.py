@@ -13,7 +13,8 @@ from aggregator.extensions.fees.payouts import PayoutWork
 from aggregator.extensions.fees.record_store import MemoryStore
 from aggregator.extensions.fees.recounts import RecountWork
 from hourglass.devtools.simulator import simulate as simulation
-from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork
+from hourglass.devtools.simulator.identities import ADMIN
+from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.oracle.vault import PAYOUT_WEI, least_earnings
 from hourglass.devtools.simulator.paid_streams import Script
 from hourglass.devtools.simulator.plan import FaultKind, Plan

@@ -25,7 +25,8 @@ from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind
 from hourglass.devtools.simulator import workloads
 from hourglass.devtools.simulator.adversary import aggregator
-from hourglass.devtools.simulator.network import SimulatedNetwork, has_watch
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.network_setup import has_watch
 from hourglass.devtools.simulator.oracle.signatures import Oracle, Signed, signature_kind
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan, choose_byzantine_aggregators
 from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended

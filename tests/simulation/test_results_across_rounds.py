@@ -6,7 +6,9 @@ import pytest
 
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.devtools.simulator import network as world
-from hourglass.devtools.simulator.network import SimulatedNetwork, derive_account
+from hourglass.devtools.simulator import node_wiring
+from hourglass.devtools.simulator.identities import CHAIN_ID, STATE_MACHINE, derive_account
+from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import Plan, generate_stakes
 from hourglass.devtools.simulator.simulate import run_scenario
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -51,16 +53,14 @@ async def cannot_simulate(*_arguments: object, **_options: object) -> None:
 
 
 def first_attempt(execution: ExecutionId, phase: int) -> ObservationSlot:
-    return ObservationSlot(
-        world.CHAIN_ID, world.STATE_MACHINE, execution, PhaseIndex(phase), Attempt(1), Tick(0)
-    )
+    return ObservationSlot(CHAIN_ID, STATE_MACHINE, execution, PhaseIndex(phase), Attempt(1), Tick(0))
 
 
 @pytest.mark.parametrize(("is_committed", "rounds_signed"), [(True, []), (False, [0])])
 def test_committed_operator_skips_round_0_after_losing_its_speculative_signature(
     monkeypatch: pytest.MonkeyPatch, is_committed: bool, rounds_signed: list[int]
 ) -> None:
-    monkeypatch.setattr(world, "_is_committed_to_judge", lambda *_: is_committed)
+    monkeypatch.setattr(node_wiring, "_is_committed_to_judge", lambda *_: is_committed)
     weights = generate_stakes(PLAN, AGREE_THEN_ACT)
 
     async def script(network: SimulatedNetwork) -> None:

@@ -75,7 +75,7 @@ RIGS = {
         lambda: enter(lambda: memory_network(memory.ticker_workflow())),
         "Test kit",
     ),
-    "hourglass/devtools/simulator/network.py": (run_simulator, "Simulator"),
+    "hourglass/devtools/simulator/node_wiring.py": (run_simulator, "Simulator"),
     "hourglass/devtools/bench/memory.py": (
         lambda: enter(lambda: memory.start_nodes(memory.ticker_workflow())),
     ),

@@ -10,14 +10,14 @@ from collections.abc import Iterator
 import pytest
 
 from aggregator.sources import phases
-from hourglass.devtools.simulator import network
+from hourglass.devtools.simulator.network_setup import has_keeper
 from hourglass.devtools.simulator.oracle.alarms import OUTCOME_LABELS
 from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import simulate
 from hourglass.workflow.streams import series
 
 FAULTLESS = Plan(operators=1, aggregators=1, phases=1, faults=frozenset({FaultKind.WORKLOADS}))
-SEEDS = [seed for seed in range(60) if network.has_keeper(seed)]
+SEEDS = [seed for seed in range(60) if has_keeper(seed)]
 
 
 def violations() -> Iterator[str]:

@@ -14,7 +14,8 @@ from hourglass.chain.calls import RegisterWorkflow
 from hourglass.devtools.simulator import simulate as simulation
 from hourglass.devtools.simulator.adversary import ticks as adversary
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
-from hourglass.devtools.simulator.network import ADMIN, BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.identities import ADMIN
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.paid_streams import Script
 from hourglass.devtools.simulator.plan import FaultKind, InjectedFault, Plan
 from hourglass.devtools.simulator.simulate import run_scenario, wait_until_ended

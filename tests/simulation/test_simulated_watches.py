@@ -11,7 +11,8 @@ from itertools import islice
 import pytest
 
 from aggregator.extensions.delivery.jobs import tracked_forwarder
-from hourglass.devtools.simulator import network
+from hourglass.devtools.simulator import network_setup
+from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.oracle.actions import (
     ACTIONS_LABEL,
     BACKLOG_LABEL,
@@ -23,7 +24,7 @@ from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, simulate
 from hourglass.devtools.simulator.watch_target import TARGET, Need, WorkQueue, queue_in
 
-SEEDS = list(islice(filter(network.has_watch, range(1_000)), 60))
+SEEDS = list(islice(filter(network_setup.has_watch, range(1_000)), 60))
 ALONE = Plan(operators=1, aggregators=1, faults=frozenset({FaultKind.WORKLOADS}))
 HOSTILE = Plan(operators=4, aggregators=2, phases=1, faults=ALL - {FaultKind.TICK_RACES, FaultKind.SCHEDULES})
 
@@ -41,7 +42,7 @@ def run_watch(
     """Run only the `watch`, and return the result and the served needs. Times are seconds from the start."""
     served = []
 
-    async def script(world: network.SimulatedNetwork) -> None:
+    async def script(world: SimulatedNetwork) -> None:
         start, ledger = world.started_at, world.ledger
         obstacles = (range(start + each.start, start + each.stop) for each in (reverts, unlisted))
         ledger.change_state(models={TARGET: WorkQueue(tuple(Need(start + at) for at in due_s), *obstacles)})
@@ -97,8 +98,8 @@ def test_byzantine_stake_below_the_threshold_gets_no_other_action_signed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """With 60 % of the stake, the Byzantine operators decide the majority of every proposal."""
-    monkeypatch.setattr(network, "generate_stakes", lambda *_: (60, 20, 20))
-    monkeypatch.setattr(network, "choose_byzantine_operators", lambda *_: frozenset({0}))
+    monkeypatch.setattr(network_setup, "generate_stakes", lambda *_: (60, 20, 20))
+    monkeypatch.setattr(network_setup, "choose_byzantine_operators", lambda *_: frozenset({0}))
     outcome, _ = run_watch(Plan(3, 1, faults=ALONE.faults), [5, 20], 44)
     assert outcome.ok, outcome.violations
     assert outcome.counts.checked_signatures["tick observation"] > 10

@@ -13,7 +13,8 @@ from aggregator.attempt import session
 from aggregator.work import speculation as ahead
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.devtools.simulator import network as world
-from hourglass.devtools.simulator import workflows
+from hourglass.devtools.simulator import network_setup, node_wiring, workflows
+from hourglass.devtools.simulator.identities import operator_sets
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.oracle import signatures
 from hourglass.devtools.simulator.plan import Plan, generate_stakes
@@ -68,8 +69,8 @@ def use_sequence(monkeypatch: pytest.MonkeyPatch, kinds: Sequence[str]) -> None:
         else:
             earlier.append(workflow.immediate(**terms)(handler))
     compiled = (workflows._compile(workflow),)
-    monkeypatch.setattr(world, "main_workflows", lambda: compiled)
-    monkeypatch.setattr(world, "all_workflows", lambda: compiled)
+    monkeypatch.setattr(network_setup, "main_workflows", lambda: compiled)
+    monkeypatch.setattr(node_wiring, "all_workflows", lambda: compiled)
     monkeypatch.setattr(signatures, "MAX_READ_TO_SIGN_S", signatures.MAX_READ_TO_SIGN_S + SLOW_S)
     expected = signatures.computed_result
     monkeypatch.setattr(signatures, "computed_result", lambda _name, *rest: expected("measure", *rest))
@@ -106,7 +107,7 @@ async def execute_across_a_new_table(network: SimulatedNetwork) -> list[int]:
     """Publish a new table of the BN254 set after the first phase has started, and before its result is mined."""
     execution = await network.execute()
     await asyncio.sleep(BLOCK_S - 0.1)
-    ledger, (operator_set, _) = network.ledger, world.operator_sets()
+    ledger, (operator_set, _) = network.ledger, operator_sets()
     pool, ledger._pool = ledger._pool, []
     ledger.publish_table(
         operator_set, ledger.latest_block.state.tables[operator_set][-1].operators, after_s=1
@@ -143,7 +144,7 @@ def test_agents_that_ignore_the_round_of_a_request_cost_no_more_than_a_block_per
     answer = Duty.handle
 
     async def script(network: SimulatedNetwork) -> None:
-        (operator_set, _) = world.operator_sets()
+        (operator_set, _) = operator_sets()
         members = network.ledger.latest_block.state.tables[operator_set][-1].operators
         lightest = {member.address for member in sorted(members, key=lambda member: member.weights)[:earlier]}
 

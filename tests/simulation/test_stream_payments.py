@@ -19,7 +19,8 @@ from hourglass.chain.fees.recounts import StreamId
 from hourglass.cli.app import app
 from hourglass.devtools.simulator import paid_streams
 from hourglass.devtools.simulator import simulate as simulation
-from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork, derive_account
+from hourglass.devtools.simulator.identities import ADMIN, derive_account
+from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.simulate import run_scenario, simulate
 from hourglass.extensions.schedules.contracts.port import SpendingLimits

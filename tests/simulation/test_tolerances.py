@@ -17,8 +17,7 @@ from support.waiting import eventually, on_virtual_time
 import hourglass
 from agent.verification import pipeline
 from hourglass import Context, Workflow, stake_weighted_median
-from hourglass.devtools.simulator import network as world
-from hourglass.devtools.simulator import workflows
+from hourglass.devtools.simulator import network_setup, node_wiring, workflows
 from hourglass.devtools.simulator.oracle.signatures import Oracle, Signed
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import simulate
@@ -192,8 +191,8 @@ def tolerant_workflow(monkeypatch: pytest.MonkeyPatch) -> None:
         return workflows.noisy_observation(ctx.operator, ctx.payload)
 
     compiled = (workflows._compile(workflow),)
-    monkeypatch.setattr(world, "main_workflows", lambda: compiled)
-    monkeypatch.setattr(world, "all_workflows", lambda: compiled)
+    monkeypatch.setattr(network_setup, "main_workflows", lambda: compiled)
+    monkeypatch.setattr(node_wiring, "all_workflows", lambda: compiled)
 
 
 @pytest.mark.usefixtures("tolerant_workflow")

@@ -9,7 +9,8 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.tables.handing_over import build_handover_call
 from hourglass.chain.tables.own import encode_snapshot
 from hourglass.devtools.simulator.adversary.handovers import forge_table, handover_slot
-from hourglass.devtools.simulator.network import BLOCK_S, RELAYER, SimulatedNetwork, derive_bls_key
+from hourglass.devtools.simulator.identities import RELAYER, derive_bls_key
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.oracle.handovers import FalseTable
 from hourglass.devtools.simulator.own_tables import OwnTables, latest_table, read_alarms, stored_set
 from hourglass.devtools.simulator.plan import seeded_random

@@ -8,7 +8,8 @@ from aggregator.admission.control import PERIOD_S
 from aggregator.admission.window import MIN_LIMIT, SEVERE_S
 from hourglass.devtools.simulator.consumers import ACCEPTING_CONSUMER, CONSUMER_CODE, REVERTING_CONSUMER
 from hourglass.devtools.simulator.crashes import CrashPoint
-from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork, operator_sets
+from hourglass.devtools.simulator.identities import operator_sets
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.node import RESTART_S, SimulatedNode
 from hourglass.devtools.simulator.plan import (
     ECONOMIC_ATTACKS,

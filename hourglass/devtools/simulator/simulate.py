@@ -18,8 +18,10 @@ from hourglass.chain.calls import RegisterWorkflow
 from hourglass.devtools.simulator.destination_chain import SimulatedDestinationChain
 from hourglass.devtools.simulator.false_tables import run_false_tables
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
+from hourglass.devtools.simulator.identities import ADMIN, RELAYER
 from hourglass.devtools.simulator.invariants import EventCounts
-from hourglass.devtools.simulator.network import ADMIN, BLOCK_S, RELAYER, SimulatedNetwork
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.network_setup import build_network
 from hourglass.devtools.simulator.oracle.vault import COUNTING_S
 from hourglass.devtools.simulator.own_tables import OwnTables
 from hourglass.devtools.simulator.paid_streams import PaidStreams
@@ -153,7 +155,7 @@ def run_scenario(
     """Build a network, run the scenario on it, and return the result. This function does not inject `faults`, but lists
     them in the result.
     """
-    world = SimulatedNetwork.build(plan, seed, keep_trace)
+    world = build_network(plan, seed, keep_trace)
     began = process_time()
     ended_at = 0.0
 

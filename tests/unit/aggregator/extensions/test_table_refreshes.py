@@ -34,7 +34,7 @@ from hourglass.chain.tables.refreshing import OptionalRefresh
 from hourglass.chain.transactions.rolling_budget import RollingBudget
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
-from hourglass.devtools.simulator.network import derive_account
+from hourglass.devtools.simulator.identities import derive_account
 from hourglass.extensions.services.facts import TableUse
 from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.rules.starts import judge_table_use

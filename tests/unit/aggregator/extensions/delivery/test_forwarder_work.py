@@ -27,7 +27,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
-from hourglass.devtools.simulator.network import derive_account
+from hourglass.devtools.simulator.identities import derive_account
 from hourglass.devtools.simulator.watch_target import FORWARDER, SERVE, TARGET, Need, WorkQueue, queue_in
 from hourglass.devtools.simulator.workflows import watch_workflow
 from hourglass.errors import ChainError
