@@ -137,6 +137,21 @@ contract AdministrationTest is Machines {
         vm.assertTrue(!roles.hasRole(SOURCE, stranger), "taken");
     }
 
+    function test_theAdminRoleAloneGrantsEveryOtherRole() external {
+        IAccessControl roles = IAccessControl(address(machine));
+        address admin = named("second admin");
+        roles.grantRole(ADMIN, admin);
+        bytes32[5] memory others =
+            [CREATOR, SOURCE, keccak256("FEE_MANAGER_ROLE"), keccak256("PAUSER_ROLE"), keccak256("UPGRADER_ROLE")];
+        for (uint256 i = 0; i < others.length; ++i) {
+            _expectMissing(ADMIN);
+            roles.grantRole(others[i], stranger);
+            vm.prank(admin);
+            roles.grantRole(others[i], stranger);
+            vm.assertTrue(roles.hasRole(others[i], stranger), "granted");
+        }
+    }
+
     function test_administrationNeedsTheAdmin() external {
         _expectMissing(ADMIN);
         machine.authorizeTriggerSource(stranger, true);

@@ -65,6 +65,14 @@ contract TableExpiryTest is Machines, EarlierReleases {
         machine.setMaxTableAge(0);
     }
 
+    function test_theAdminStopsNewAttemptsOrRemovesTheLimit() external {
+        machine.setMaxTableAge(1);
+        _expectStale(1);
+        machine.setMaxTableAge(0);
+        vm.warp(START + 365 days);
+        machine.executeWorkflow(workflowId, "");
+    }
+
     function test_anUpgradedProxyHasNoLimitUntilItsAdminSetsOne() external {
         address[] memory aggregators = machine.aggregators();
         bytes memory call =

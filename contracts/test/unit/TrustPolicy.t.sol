@@ -157,6 +157,20 @@ contract TrustPolicyTest is Trusting {
         _refuses(release(2), noOptions, ITrustPolicy.NotProposer.selector);
     }
 
+    function test_owningOnlyTheGuardAdmitsNoDefinition() external {
+        address guardOwner = named("the guard's owner");
+        guard = IGuard(deployed("Guard", abi.encode(guardOwner, GUARDIAN)));
+        policy = policyWith(rulesWith(DELAY), new address[](0));
+        bytes memory proposal = abi.encodeCall(ITrustPolicy.propose, (NAME, release(2), noOptions, 0));
+        bytes memory appointment = abi.encodeCall(ITrustPolicy.allowProposals, (guardOwner));
+        _fails(guardOwner, address(policy), proposal, ITrustPolicy.NotProposer.selector);
+        _fails(guardOwner, address(policy), appointment, Ownable.OwnableUnauthorizedAccount.selector);
+        vm.prank(OWNER);
+        propose(2);
+        skip(DELAY);
+        _assertTrusts(true, true);
+    }
+
     /// forge-config: default.fuzz.runs = 8
     function testFuzz_othersCanNeitherStopNorManage(address caller, bool isCreator) external {
         if (isCreator) caller = address(this);

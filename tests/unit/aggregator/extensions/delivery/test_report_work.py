@@ -325,6 +325,22 @@ def test_an_expired_report_is_signed_again_once_per_period() -> None:
     assert slots == {expiring_report_id(which, expiry) for expiry in (1_800, 3_600, 5_400)}
 
 
+def test_an_expired_report_is_still_signed_again_on_the_thirtieth_day() -> None:
+    async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        there.rejects = True
+        home.complete(1)
+        await asyncio.sleep(1_200)
+        there.rejects = False
+        await asyncio.sleep(400)
+
+    there = play(story, Home(skipped_s=30 * 86_400 - 3_600))
+    assert there.delivered == [1]
+    which = report_id(samples.SET, told_of(ELSEWHERE, there.asked[0].execution_id))
+    slots = {request.slot.execution_id for request in there.asked}
+    assert slots == {expiring_report_id(which, 30 * 86_400 - before_s) for before_s in (1_800, 0)}
+
+
 def test_a_result_that_is_too_old_to_be_signed_is_given_up() -> None:
     async def story(home: Home, _: Elsewhere, work: ReportWork) -> None:
         home.name(ELSEWHERE)
