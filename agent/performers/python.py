@@ -4,16 +4,15 @@ A handler is the AVS's code, and can block the event loop, exhaust memory or exi
 can be killed without affecting the agent. Only a confined process is also kept from the agent's files. The worker
 process is restarted on demand after it dies or is stopped. A handler that times out is cancelled, and a worker that
 does not confirm the cancellation is killed. Everything that a worker sends is untrusted.
+Its errors and tracebacks pass through `worker_redaction`.
 """
 
 import asyncio
-import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from pathlib import Path
 from typing import Any
 
 import structlog
@@ -34,23 +33,21 @@ from agent.performers.python_messages import (
 from agent.performers.python_process import PythonProcess, start_process
 from agent.performers.service_outages import HandlerErrorInOutage, OutageWatch
 from agent.performers.source_files import find_hidden_rules, hash_projects, hash_sources
+from agent.performers.worker_redaction import MAX_ERROR_CHARACTERS, WorkerRedactor
 from agent.sandbox.confinement import Confinement, require_confined
 from agent.sandbox.metering import metered
-from agent.sandbox.output import BYTES_PER_TOKEN, escape
+from agent.sandbox.output import BYTES_PER_TOKEN
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ChainError, ConfigError, DefinitionError, HandlerError
 from hourglass.project.tracebacks import (
     MAX_FRAMES,
     MAX_FRAMES_CHARACTERS,
     MAX_TRACEBACK_CHARACTERS,
-    library_folders,
 )
 from hourglass.reasons import Reason
 from hourglass.runtime.remote_reads import is_block_choice, serve_chain_read
 from hourglass.runtime.timeouts import SharedTimeouts
-from hourglass.secrets.host_paths import make_relative
-from hourglass.secrets.known import KNOWN, KnownSecrets
-from hourglass.secrets.redaction import ConfinedText, redact, shorten_untrusted, truncate
+from hourglass.secrets.redaction import truncate
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import decode_filtered_condition
@@ -72,10 +69,6 @@ CANCEL_TIMEOUT_S = 10.0
 """Seconds that the worker process has to confirm a cancellation before it counts as stuck. The time allows for other
 CPU-bound handlers that run first.
 """
-MAX_ERROR_CHARACTERS = 2_000
-"""Maximum length of an exception message in the agent's log. Refusals on the bus are truncated further."""
-MAX_LOCATION_CHARACTERS = 300
-CODE_LOCATION = re.compile(r" \([^()\n]{1,255}, line \d+\)\Z")
 
 Value = bytes | list[bytes] | None
 log = structlog.get_logger(__name__)
@@ -128,6 +121,10 @@ class PythonPerformer:
     _starting: asyncio.Task[PythonProcess | ConfigError] | None = None
     _ids: Iterator[int] = field(default_factory=count)
     _time_limits: SharedTimeouts = field(default_factory=SharedTimeouts)
+    _redactor: WorkerRedactor = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._redactor = WorkerRedactor(self.specs, self.confinement, self.release, self.egress)
 
     @classmethod
     @asynccontextmanager
@@ -336,15 +333,17 @@ class PythonPerformer:
             raise
         if response.reason is None:
             if response.detail and report_dropped is not None:
-                report_dropped(self._error_text(await self._shortened(response.detail)))
+                report_dropped(
+                    self._redactor.redact_error(await self._redactor.shorten_error(response.detail))
+                )
             return response.value
         permitted = HANDLER_REASONS | calls.reasons | ({Reason.NOT_AHEAD} if request.get("ahead") else set())
         reason = permitted_reason(response.reason, permitted, Reason.HANDLER_FAILED)
-        detail = self._error_text(await self._shortened(response.detail))
-        failure = HandlerError(reason, self._with_relative_paths(detail))
+        detail = self._redactor.redact_error(await self._redactor.shorten_error(response.detail))
+        failure = HandlerError(reason, self._redactor.hide_folders(detail))
         if response.frames:
-            frames = await self._multiline_text(response.frames, MAX_FRAMES_CHARACTERS)
-            failure.frames = self._with_relative_paths("\n".join(frames.split("\n")[-MAX_FRAMES:]))
+            frames = await self._redactor.redact_lines(response.frames, MAX_FRAMES_CHARACTERS)
+            failure.frames = self._redactor.hide_folders("\n".join(frames.split("\n")[-MAX_FRAMES:]))
         if response.traceback:
             await self._log_traceback(request, response, failure)
         raise failure
@@ -361,45 +360,11 @@ class PythonPerformer:
         log.warning(
             "handler",
             line=error.detail,
-            traceback=await self._multiline_text(response.traceback, MAX_TRACEBACK_CHARACTERS),
+            traceback=await self._redactor.redact_lines(response.traceback, MAX_TRACEBACK_CHARACTERS),
             execution=(request["execution"] or b"").hex(),
             phase=request["phase"],
             **({} if self.release is None else {"release": f"0x{self.release.hex()}"}),
         )
-
-    async def _multiline_text(self, text: str, limit: int) -> str:
-        """Redact, truncate and escape the worker's text, and keep its line breaks."""
-        known = KNOWN
-        if self.release is not None:
-            known = KnownSecrets() if self.egress is None else self.egress.known
-        if known.budget is not None:
-            text = await shorten_untrusted(text, limit, known, known.budget)
-        return "\n".join(map(escape, truncate(text, limit, known).split("\n")))[:limit]
-
-    def _with_relative_paths(self, text: str) -> str:
-        """Remove the folders of the code and its libraries from a text that has been redacted."""
-        folders = [Path(spec).parent for spec in self.specs if Path(spec).is_absolute()]
-        if (confinement := self.confinement) is not None:
-            folders = [confinement.directory] if self.release and confinement.directory else folders
-            folders += confinement.import_paths
-        paths = [str(form) for folder in folders for form in (folder.absolute(), folder.resolve())]
-        text = make_relative(text, [*paths, *library_folders()])
-        return text if self.release is None else ConfinedText(text)
-
-    async def _shortened(self, detail: str) -> str:
-        """Cut a release's long error in steps, so that the later searches of it are short."""
-        if self.egress is None or (budget := self.egress.known.budget) is None:
-            return detail
-        location = CODE_LOCATION.search(detail, max(len(detail) - MAX_LOCATION_CHARACTERS, 0))
-        text, end = (detail, "") if location is None else (detail[: location.start()], location[0])
-        return await shorten_untrusted(text, MAX_ERROR_CHARACTERS, self.egress.known, budget) + end
-
-    def _error_text(self, detail: str) -> str:
-        if self.release is not None:
-            known = KnownSecrets() if self.egress is None else self.egress.known
-            return ConfinedText(escape(_truncate_error(detail, known)))
-        text = _truncate_error(detail, KNOWN)
-        return text if self.confinement is None else escape(text)
 
     async def _restart_worker(self, timeout_s: float) -> PythonProcess:
         try:
@@ -484,7 +449,7 @@ class PythonPerformer:
             )
             try:
                 hello = await metered(self._read_hello(worker), worker.quota)
-                failed = await self._shortened(hello.failed)
+                failed = await self._redactor.shorten_error(hello.failed)
                 self._adopt(hello.model_copy(update={"failed": failed}), sources)
             except BaseException:
                 await worker.close()
@@ -538,7 +503,7 @@ class PythonPerformer:
         detail = worker.kill_reason or f"{failure_text}."
         detail = f"{', '.join(self.specs) or 'Test worker'}: {detail}"
         raise ConfigError(
-            worker.failure_reason, detail if self.release is None else self._with_relative_paths(detail)
+            worker.failure_reason, detail if self.release is None else self._redactor.hide_folders(detail)
         )
 
     def _adopt(self, hello: Hello, own_sources: dict[str, str]) -> None:
@@ -574,8 +539,8 @@ class PythonPerformer:
         permitted = LOAD_REASONS if self.release is None else frozenset({Reason.INVALID_DEFINITION})
         reason = permitted_reason(hello.reason, permitted, Reason.CODE_DOES_NOT_LOAD)
         where = "" if hello.failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
-        detail = f"{where}{self._error_text(hello.failed)}."
-        return ConfigError(reason, detail if self.release is None else self._with_relative_paths(detail))
+        detail = f"{where}{self._redactor.redact_error(hello.failed)}."
+        return ConfigError(reason, detail if self.release is None else self._redactor.hide_folders(detail))
 
     def _find_task_workflow(self, loaded: Sequence[LoadedWorkflow]) -> int | None:
         """Return the index of the workflow that handles TaskMailbox tasks. Raises ConfigError if there are several."""
@@ -604,7 +569,7 @@ class PythonPerformer:
                 for key, workflow in workflows.items()
             }
         except DefinitionError as error:
-            raise ConfigError(error.reason, self._error_text(error.detail)) from None
+            raise ConfigError(error.reason, self._redactor.redact_error(error.detail)) from None
 
 
 def _require_bytes(value: Value) -> bytes:
@@ -615,18 +580,6 @@ def _require_bytes(value: Value) -> bytes:
 
 def _invalid_value(expected: str) -> HandlerError:
     return HandlerError(Reason.HANDLER_WRONG_TYPE, f"The worker process did not return {expected}.")
-
-
-def _truncate_error(detail: str, known: KnownSecrets) -> str:
-    """Redact and truncate the worker's error, and keep the file and line at its end."""
-    location = (
-        CODE_LOCATION.search(detail, len(detail) - MAX_LOCATION_CHARACTERS)
-        if len(detail) > MAX_ERROR_CHARACTERS
-        else None
-    )
-    if location is None:
-        return truncate(detail, MAX_ERROR_CHARACTERS, known)
-    return truncate(detail[: location.start()], MAX_ERROR_CHARACTERS, known) + redact(location[0], known)
 
 
 def build_worker_request(work: PerformerCall) -> dict[str, Any]:
