@@ -91,7 +91,8 @@ async def open_endpoints(
     pacer = None if monotonic else Pacer(NODE_WAIT_S if budget is None else HANDLER_WAIT_S)
     rpc = opened[0] if pacer is None else PacedRpc(opened[0], pacer)
     if len(opened) > 1 or always_pooled:
-        from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+        from hourglass.chain.endpoints.endpoint_health import Endpoint
+        from hourglass.chain.endpoints.pool import EndpointPool
 
         rpc = pool = EndpointPool(
             tuple(map(Endpoint, opened)),

@@ -11,7 +11,8 @@ from random import Random
 from typing import Any
 
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+from hourglass.chain.endpoints.endpoint_health import Endpoint
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.devtools.simulator.oracle.signatures import FaultExposure
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -9,7 +9,8 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+from hourglass.chain.endpoints.endpoint_health import Endpoint
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.reading.state_reader import StateReader
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.errors import ChainError

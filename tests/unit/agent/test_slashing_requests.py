@@ -17,8 +17,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.slashing import MANAGER, OPERATOR_SLASHED, SLASHER, WAD
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.agreement import comparable_proof
+from hourglass.chain.endpoints.endpoint_health import Endpoint
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding.abi import encode

@@ -12,14 +12,13 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from hourglass.chain.config import ChainConfig, ConnectionConfig
-from hourglass.chain.endpoints.pool import (
-    HEAD_COMPARISON_INTERVAL_S,
+from hourglass.chain.endpoints.endpoint_health import (
     INITIAL_BACKOFF_S,
     MAX_BACKOFF_S,
     STRAGGLER_GRACE_S,
     Endpoint,
-    EndpointPool,
 )
+from hourglass.chain.endpoints.pool import HEAD_COMPARISON_INTERVAL_S, EndpointPool
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -12,9 +12,10 @@ from support.providers.simulated import simulate_provider
 
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.archive import ArchiveFallback
+from hourglass.chain.endpoints.endpoint_health import Endpoint
 from hourglass.chain.endpoints.opening import NODE_WAIT_S, open_endpoints
 from hourglass.chain.endpoints.pacing import PACED_FOR_S, PacedRpc, Pacer
-from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError

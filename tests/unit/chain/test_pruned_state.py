@@ -29,8 +29,9 @@ from hourglass.chain.config import ChainConfig, EndpointConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints import opening
 from hourglass.chain.endpoints.archive import BACKOFF_S, ArchiveFallback
+from hourglass.chain.endpoints.endpoint_health import Endpoint
 from hourglass.chain.endpoints.http import open_rpc
-from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.reading.history_probes import keeps_state

@@ -12,8 +12,9 @@ from agent.reading.read_point import ReadBlock, ReadPoint
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.endpoints.endpoint_health import Endpoint
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError

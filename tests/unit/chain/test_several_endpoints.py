@@ -10,9 +10,10 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
+from hourglass.chain.endpoints.endpoint_health import Endpoint
 from hourglass.chain.endpoints.followed_state import FollowedState
 from hourglass.chain.endpoints.pacing import Pacer
-from hourglass.chain.endpoints.pool import Endpoint, EndpointPool
+from hourglass.chain.endpoints.pool import EndpointPool
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
 from hourglass.chain.port import Block
 from hourglass.chain.reading.scan_cache import ScanCache
