@@ -27,6 +27,7 @@ from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.forecasts import refine_forecasts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import format_ether
@@ -269,8 +270,8 @@ async def list_(
     owner = context.account.address if context.has_account else None
     overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
     own = [overview for overview in overviews if owner in (None, overview.owner)]
-    shown_schedules = await schedules.refine_forecasts(
-        overviews if all else [overview for overview in own if schedule_state(overview) != "ended"]
+    shown_schedules = await refine_forecasts(
+        schedules, overviews if all else [overview for overview in own if schedule_state(overview) != "ended"]
     )
     leftovers = await await_with_progress(
         "Finding refunds", find_ended_leftovers(context, own if all or owner else ())

@@ -28,6 +28,7 @@ from hourglass.extensions.delivery.contracts.consumers import (
     reports_client_or_none,
 )
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.forecasts import read_other_spending
 from hourglass.operations.declared.needs import find_needs
 from hourglass.operations.declared.split import find_shares, gas_fraction, split_funding
 from hourglass.operations.network_config import NetworkConfig
@@ -254,7 +255,7 @@ async def _review_on_network(
                 schedules.deliveries = parse_address_argument(network.chain.deliveries)
             network_review = replace(network_review, can_sponsor_schedules=await schedules.can_sponsor_new())
             if creator is not None and network_review.account is not None and network_review.account.budget:
-                others_wei = await schedules.read_other_spending(creator, creator, [definition.name])
+                others_wei = await read_other_spending(schedules, creator, creator, [definition.name])
                 network_review = replace(network_review, others_day_wei=others_wei)
         return replace(network_review, findings=(*network_review.findings, *others))
 

@@ -14,6 +14,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.extensions.schedules.contracts.forecasts import read_other_spending
 from hourglass.operations.declared.plan import BalanceTerms, Plan, Step
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import send_terms, send_to_deposits
@@ -365,7 +366,7 @@ class BalancePlanner:
         owner = self.payer.address
         names = [definition.name for definition in review.forecast.definitions]
         schedules = await open_schedules(self.payer.chain, self.payer.network.chain)
-        return 0 if schedules is None else await schedules.read_other_spending(owner, owner, names)
+        return 0 if schedules is None else await read_other_spending(schedules, owner, owner, names)
 
     async def _sponsor(self) -> None:
         await sponsor(self.payer, self.vault, [spender for _, find in self._spenders if (spender := find())])

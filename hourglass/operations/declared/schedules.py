@@ -8,6 +8,7 @@ from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS, is_default_event_limit
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.forecasts import refine_forecast
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.operations.declared.creation import NewSchedule
 from hourglass.operations.declared.payers.base import PlannedPayer, with_budget
@@ -215,7 +216,7 @@ class SchedulePlanner:
         account = self.account
         address = overview.schedule
         plan.schedules.append(
-            CreatedSchedule(await account.schedules.refine_forecast(overview), is_new=False)
+            CreatedSchedule(await refine_forecast(account.schedules, overview), is_new=False)
         )
         default_wei = await self.funds.add_schedule(overview, self.version.definition)
         if overview.limits is not None and overview.limits.runs:

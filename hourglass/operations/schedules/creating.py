@@ -26,6 +26,7 @@ from hourglass.extensions.schedules.contracts.calls import (
     decode_terms,
 )
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
+from hourglass.extensions.schedules.contracts.forecasts import read_other_spending
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
@@ -270,8 +271,8 @@ class ScheduleCreator:
         forecast = replace(
             forecast,
             event_limits=tuple(limit.per_day_wei for limit in limits if limit is not None),
-            others_day=await account.schedules.read_other_spending(
-                account.address, self.creator, [self.workflow]
+            others_day=await read_other_spending(
+                account.schedules, account.address, self.creator, [self.workflow]
             ),
         )
         review = FundingReview(forecast, payer.balance, payer.budget, is_capped=await is_latest_vault(vault))

@@ -1,8 +1,7 @@
 """JSON-RPC client for the `Schedules` factory contract and the schedules that it has created."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -17,12 +16,9 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CachedRead, gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.executions.authorization import Accounts
-from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.pricing import cap_tip_to_refund, reimbursable_price
-from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
@@ -30,6 +26,7 @@ from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger_with_names
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules, decode_runs
+from hourglass.extensions.schedules.contracts.funding_reader import FundingReader
 from hourglass.extensions.schedules.contracts.listing import (
     MAX_TRACKED,
     PAGE_SIZE,
@@ -38,12 +35,10 @@ from hourglass.extensions.schedules.contracts.listing import (
 )
 from hourglass.extensions.schedules.contracts.lists import ContractLists
 from hourglass.extensions.schedules.contracts.overviews import (
-    FORECAST_ERRORS,
     NEVER,
     apply_funding,
     decode_event_overview,
     decode_timed_overview,
-    share_balances,
 )
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
@@ -58,9 +53,8 @@ from hourglass.extensions.schedules.contracts.sponsors import Sponsors, supports
 from hourglass.extensions.schedules.contracts.start_rejections import check_gas_price, decode_start_revert
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.schedules.terms import DAY_S, UNLIMITED_RUNS, Overlap, Schedule, longest_stream_s
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Overlap, Schedule
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -73,8 +67,6 @@ GAS_HEADROOM_PERCENT = 130
 
 The gas needs a margin because the schedule uses extra gas to reimburse the sender.
 """
-NEXT_BASE_FEE_PERMILLE = 1_125
-"""The highest base fee of the next block, in thousandths of the latest (EIP-1559)."""
 TABLE_CHECK_INTERVAL_S = 60.0
 """Minimum interval between checks that a scheduled workflow's operator tables are still valid."""
 
@@ -105,7 +97,7 @@ class EvmSchedules(LogBasedSchedules):
     deliveries: Address | None = None
     """The `Deliveries` contract, without which forecasts omit the gas of deliveries."""
     sponsors: Sponsors = field(init=False)
-    _slot_gas: CachedRead[int] = field(init=False)
+    funding: FundingReader = field(init=False)
     _recent_fees: CachedRead[FeeQuote] = field(init=False)
     """The source of the tip in an aggregator's forecasts. A transaction reads its own."""
     _lists: ContractLists = field(init=False)
@@ -121,7 +113,7 @@ class EvmSchedules(LogBasedSchedules):
 
     def __post_init__(self) -> None:
         self.sponsors = Sponsors(self.chain)
-        self._slot_gas = CachedRead(lambda: self.chain.new_storage_slot_gas(), DAY_S)
+        self.funding = FundingReader(self.chain, self.sponsors, self.timing)
         self._recent_fees = CachedRead(lambda: self.chain.fees(), TIP_TTL_S)
         self._lists = ContractLists(self.chain, self.address)
         self._listed = {
@@ -208,26 +200,9 @@ class EvmSchedules(LogBasedSchedules):
         if workflow is None or not await vault.sponsors(known.owner, known.schedule):
             return ""
         payload = b"" if known.is_for_events else (await self.timing(known.schedule)).payload
-        error = await self._check_start(vault, known.owner, known.schedule, workflow, payload)
+        error = await self.sponsors.check_start(vault, known.owner, known.schedule, workflow, payload)
         # The start itself may end the previous execution, so only the simulation can count the running ones.
         return "" if error.startswith("TooManyRunning") else error
-
-    async def _check_start(
-        self,
-        vault: AtCostVault,
-        owner: Address,
-        account: Address,
-        workflow: RegisteredWorkflow,
-        payload: bytes,
-    ) -> str:
-        """Return the error with which the owner's balance or budget would reject a start, or an empty string."""
-        base_fee = (await self.chain.fees()).base_fee_wei * NEXT_BASE_FEE_PERMILLE // 1_000
-        phase_count = len(workflow.definition.phases)
-        try:
-            await vault.check_start(owner, workflow.workflow_id, account, payload, phase_count, base_fee)
-        except RevertedError as error:
-            return error.detail if error.reason is Reason.BALANCE_SPENT else ""
-        return ""
 
     async def _check_tables(self, occurrence: Occurrence) -> None:
         """Raise `ChainError(TABLE_DISABLED)` if an operator table of the scheduled workflow is disabled."""
@@ -380,92 +355,7 @@ class EvmSchedules(LogBasedSchedules):
 
     async def read_funding(self, overview: ScheduleOverview) -> Funding | None:
         """Return a schedule's fee and refunds, or None if its workflow is not registered."""
-        workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
-        if workflow is None:
-            return None
-        payload = b"" if overview.is_for_events else None
-        funding = await self.quote_funding(overview.schedule, workflow, payload, overview.owner)
-        definition = workflow.definition if funding.sponsor is None else await self._add_consumers(workflow)
-        storage = StoragePrices(await self._slot_gas.read(), code_byte=0)
-        return replace(funding, definition=definition, storage=storage)
-
-    async def _add_consumers(self, workflow: RegisteredWorkflow) -> WorkflowDefinition:
-        """Return the definition with the consumers of its results, which a registered definition does not name."""
-        phases = list(workflow.definition.phases)
-        encode = load_contract("Deliveries").encode_call
-        indexes = [index for index, phase in enumerate(phases) if not phase.is_stream]
-        if self.deliveries is not None and indexes:
-            calls = [
-                (self.deliveries, encode("consumerOf", workflow.workflow_id, index)) for index in indexes
-            ]
-            with suppress(ChainError):  # Some endpoints refuse a batch.
-                for index, word in zip(indexes, await self.chain.call_views(calls), strict=True):
-                    if word and any(word):
-                        phases[index] = replace(
-                            phases[index], consumer=Consumer(Address(word[-ADDRESS_BYTES:]))
-                        )
-        return replace(workflow.definition, phases=tuple(phases))
-
-    async def quote_funding(
-        self,
-        address: Address,
-        workflow: RegisteredWorkflow,
-        payload: bytes | None,
-        owner: Address | None = None,
-    ) -> Funding:
-        """Return an account's fee and refunds. If `payload` is None, it is read from the timed schedule's terms."""
-        definition = workflow.definition
-        if (vault := await FeeVault.find(self.chain)) is None:
-            return Funding(definition)
-        funding = Funding(definition, credit_wei=await vault.credit(None, address))
-        if payload is None:
-            payload = (await self.timing(address)).payload
-        try:
-            price = await vault.quote(workflow.workflow_id, address, payload, len(definition.phases))
-        except RevertedError:
-            return funding  # A start reports the pricer's error.
-        if price.token is not None:
-            return funding
-        if (at_cost := await self.sponsors.as_at_cost(vault.address)) is not None:
-            funding = replace(funding, fee_wei=price.amount, terms=await at_cost.terms())
-            owner = owner or await self.chain.view_or_none(load_contract("TimedSchedule"), address, "owner")
-            if owner is None or (sponsor := await self.sponsors.read(address, owner)) is None:
-                return funding
-            obstacle = await self._check_start(at_cost, owner, address, workflow, payload)
-            return replace(funding, sponsor=sponsor, obstacle=obstacle)
-        from hourglass.extensions.fees.earlier.meter import StreamMeter
-
-        meter = await StreamMeter.of_vault(vault) if longest_stream_s(definition) else None
-        return replace(funding, fee_wei=price.amount, rate=None if meter is None else await meter.rate(None))
-
-    async def refine_forecast(self, overview: ScheduleOverview) -> ScheduleOverview:
-        """Add `lasts_until` and the other fields that depend on fees. The lists omit them, to save requests."""
-        return apply_funding(overview, await self.read_funding(overview))
-
-    async def refine_forecasts(self, overviews: Sequence[ScheduleOverview]) -> list[ScheduleOverview]:
-        """Refine a list of schedules. A schedule whose forecast fails is logged, and returned without one."""
-        refined = list(overviews)
-        for index, overview in enumerate(overviews):
-            try:
-                refined[index] = await self.refine_forecast(overview)
-            except FORECAST_ERRORS as error:
-                log.warning("a schedule has no forecast", schedule=str(overview.schedule), detail=str(error))
-        return share_balances(refined)
-
-    async def list_sharing(self, owner: Address) -> list[ScheduleOverview]:
-        """Return the active schedules that an owner's balance pays for, with their forecasts. Raises ChainError."""
-        overviews = *await self.list_timed_overviews(), *await self.list_event_overviews()
-        return await self.refine_forecasts(
-            [own for own in overviews if own.owner == owner and own.sponsor and own.is_active]
-        )
-
-    async def read_other_spending(self, owner: Address, creator: Address, workflows: Collection[str]) -> int:
-        """Return the wei that a day costs an owner's balance, apart from these workflows of a creator."""
-        return sum(
-            other.demand.daily_wei
-            for other in await self.list_sharing(owner)
-            if other.demand and not (other.creator == creator and other.workflow in workflows)
-        )
+        return await self.funding.read(overview, self.deliveries)
 
     async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add the names of the workflow and phase whose results trigger the schedule, and its minimum value."""
@@ -495,9 +385,8 @@ class EvmSchedules(LogBasedSchedules):
                 Reason.ENDPOINT_REFUSED,
                 f"Reading the terms of {address} takes more gas than the endpoint allows.",
             )
-        return await self.refine_forecast(
-            await self._with_minimum_value(overviews[0]) if for_events else overviews[0]
-        )
+        overview = await self._with_minimum_value(overviews[0]) if for_events else overviews[0]
+        return apply_funding(overview, await self.read_funding(overview))
 
     async def can_restart_watchers(self) -> bool:
         """Return True if the factory's timed schedules have `renew`, which those up to release 0.7.0 lack."""

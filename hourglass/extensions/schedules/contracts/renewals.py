@@ -173,7 +173,7 @@ class Renewals(RenewalAccounts):
 
     async def quote_funding(self, account: Address, workflow: RegisteredWorkflow, payload: bytes) -> Funding:
         """Return the fee that an account would pay for an execution, and the account's refunds."""
-        return await self.schedules.quote_funding(account, workflow, payload)
+        return await self.schedules.funding.quote(account, workflow, payload)
 
     async def latest_table(self, operator_set: OperatorSetId) -> TableId:
         """Return the table that a new execution would use."""

@@ -13,10 +13,12 @@ from hourglass.chain.fees.at_cost import CONTRACT, AtCostVault, PayerAccount
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.listing import NEGATIVE_CACHE_SIZE, PAGE_SIZE
 from hourglass.extensions.schedules.contracts.overviews import apply_sponsor
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address
 
 MAX_READS_PER_PAGE = 20
@@ -25,6 +27,8 @@ SPONSORSHIP_TTL_S = 600.0
 """Seconds until the sponsorship of a schedule that has funds is read again."""
 CLONE_PREFIX_BYTES = 10
 """The length of the code before the implementation's address in a minimal proxy (EIP-1167)."""
+NEXT_BASE_FEE_PERMILLE = 1_125
+"""The highest base fee of the next block, in thousandths of the latest (EIP-1559)."""
 NEVER = float("-inf")
 
 
@@ -72,6 +76,23 @@ class Sponsors:
         if vault is None or not await self._read_sponsorship(vault, account, owner):
             return None
         return await vault.account(owner)
+
+    async def check_start(
+        self,
+        vault: AtCostVault,
+        owner: Address,
+        account: Address,
+        workflow: RegisteredWorkflow,
+        payload: bytes,
+    ) -> str:
+        """Return the error with which the owner's balance or budget would reject a start, or an empty string."""
+        base_fee = (await self.chain.fees()).base_fee_wei * NEXT_BASE_FEE_PERMILLE // 1_000
+        phase_count = len(workflow.definition.phases)
+        try:
+            await vault.check_start(owner, workflow.workflow_id, account, payload, phase_count, base_fee)
+        except RevertedError as error:
+            return error.detail if error.reason is Reason.BALANCE_SPENT else ""
+        return ""
 
     def expire(self, account: Address) -> None:
         """Make the next poll read a sponsorship again, because a rejected start suggests that it has changed."""

@@ -6,6 +6,7 @@ from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.forecasts import list_sharing
 from hourglass.extensions.schedules.contracts.long_events import (
     advise_on_long_events,
     describe_long_events,
@@ -75,7 +76,7 @@ async def _diagnose_starts(
         runs = tuple([await _mark_retry(schedules, run) for run in runs])
     if overview.demand is not None:
         others = [
-            other for other in await schedules.list_sharing(overview.owner) if other.schedule != address
+            other for other in await list_sharing(schedules, overview.owner) if other.schedule != address
         ]
         overview, *_ = share_balances([overview, *others])
     now = (await schedules.chain.head()).timestamp

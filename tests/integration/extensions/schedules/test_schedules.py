@@ -23,6 +23,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.costs.executions import SCHEDULED_START
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
+from hourglass.extensions.schedules.contracts.forecasts import refine_forecast
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.localnet.deployment import Deployment
@@ -129,7 +130,7 @@ async def test_occurrences_that_a_stream_holds_off_do_not_shorten_the_forecast(
                 )
             )
         now = (await schedules.chain.head()).timestamp
-        listed = [await schedules.refine_forecast(each) for each in await schedules.list_timed_overviews()]
+        listed = [await refine_forecast(schedules, each) for each in await schedules.list_timed_overviews()]
         shown = [await schedules.get_overview(each.schedule) for each in listed]
         for overviews in (listed, shown):
             assert [round(((each.lasts_until or 0) - now) / DAY_S) for each in overviews] == [2_878, 1]
@@ -362,6 +363,6 @@ async def test_schedules_for_events_are_told_like_the_others(shared_chain: Share
         await sender.send(build_create_for_events_call(schedules.address, me, "service", event, LIMITS, 0))
         (stands,) = await schedules.list_event_overviews()
         assert (stands.starts, stands.owner, stands.next_at) == (f"event of {machine}", me, None)
-        assert await schedules.get_overview(stands.schedule) == await schedules.refine_forecast(stands)
+        assert await schedules.get_overview(stands.schedule) == await refine_forecast(schedules, stands)
         assert (await schedules.limits(stands.schedule)) == LIMITS
         assert "no deposit" in (await diagnose_schedule(schedules, stands.schedule)).standing.sentence

@@ -23,6 +23,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.costs.executions import EVENT_START
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.forecasts import refine_forecasts
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
     SpendingLimits,
@@ -97,7 +98,7 @@ async def test_a_sponsored_schedule_is_judged_by_its_owners_balance_and_budget(
     await scene.fees.fund(10 * ETHER)
     schedule = await scene.create()
     assert (await scene.status(schedule)).cause is None
-    (overview,) = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())
+    (overview,) = await refine_forecasts(scene.schedules, await scene.schedules.list_timed_overviews())
     row = schedule_row(overview)
     assert (row["state"], row["deposit"], row["paid from"]) == ("running", "10 ETH", "owner's balance")
     warn_about_low_deposits([overview], (await scene.schedules.chain.head()).timestamp)
@@ -228,7 +229,7 @@ async def test_schedules_that_share_a_balance_shorten_each_others_forecast(scene
     await scene.fees.fund(ETHER)
     first, _ = await scene.create(), await scene.create(payload=b"other")
     alone, now = await scene.schedules.get_overview(first), (await scene.schedules.chain.head()).timestamp
-    shared, _ = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())
+    shared, _ = await refine_forecasts(scene.schedules, await scene.schedules.list_timed_overviews())
     assert alone.lasts_until is not None
     assert shared.lasts_until == pytest.approx(now + (alone.lasts_until - now) / 2, abs=HOUR_S)
     shown = await diagnose_schedule(scene.schedules, first)

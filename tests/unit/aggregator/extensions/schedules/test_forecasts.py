@@ -13,6 +13,7 @@ from aggregator.extensions.schedules.jobs.table_needs import MAX_READS_PER_POLL,
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.forecasts import refine_forecasts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
 from hourglass.reasons import Reason
@@ -65,7 +66,7 @@ async def test_a_failed_forecast_affects_no_other_schedule(
     schedules, overviews = EvmSchedules(Mock(), OWNER), [replace(SCHEDULE, schedule=OWNER), SCHEDULE]
     forecasts = Forecasts(schedules)
     await forecasts.refresh(overviews, 0)
-    for listed in (map(forecasts.apply, overviews), await schedules.refine_forecasts(overviews)):
+    for listed in (map(forecasts.apply, overviews), await refine_forecasts(schedules, overviews)):
         assert [overview.lasts_until for overview in listed] == [None, NOW]
 
 
