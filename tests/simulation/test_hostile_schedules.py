@@ -9,6 +9,7 @@ import pytest
 from simulation.keeper_network import Run, keeper, simulate
 
 from aggregator import node as aggregator_node
+from aggregator.extensions.schedules.console_snapshots import take_snapshots
 from aggregator.extensions.schedules.jobs.forecasts import Forecasts
 from aggregator.extensions.schedules.jobs.renewal_funds import RenewalFunds
 from aggregator.extensions.schedules.jobs.starts import StartWork
@@ -78,7 +79,7 @@ def test_undecodable_streams_leave_a_neighbour_the_metrics_and_the_status_workin
         await asyncio.sleep(150)
         report = run.node.report
         (starts,) = (job for job in run.node.jobs if isinstance(job, StartWork))
-        assert [bool(snapshot.stands.lasts_until) for snapshot in starts.snapshots()] == [True] * 5
+        assert [bool(snapshot.stands.lasts_until) for snapshot in take_snapshots(starts)] == [True] * 5
         families = filter(None, report.metric_families(Mock(metric_families=list), {}))
         assert [len(family.samples) for family in families if "schedule_dry" in family.name] == [5]
         states = sorted(stream["health"]["state"] for stream in (await report.status())["streams"])

@@ -9,7 +9,8 @@ from aiohttp import web
 from aggregator.console.delivery_notes import DeliveryNote, with_deliveries
 from aggregator.console.formats import EXECUTIONS, DisplayState
 from aggregator.console.node_data import ConsoleData, ConsolePage
-from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork
+from aggregator.extensions.schedules.console_snapshots import ScheduleSnapshot, take_snapshots
+from aggregator.extensions.schedules.jobs.starts import StartWork
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
@@ -82,7 +83,7 @@ class SchedulePages:
 
     async def _list_schedules(self, data: ConsoleData) -> list[ScheduleSnapshot]:
         """Return all schedules. A schedule that waits for another workflow's results includes that workflow's name."""
-        schedules = () if self.starts is None else self.starts.snapshots()
+        schedules = () if self.starts is None else take_snapshots(self.starts)
         awaited = (schedule.stands.awaits for schedule in schedules)
         name_hashes = {
             name_topics_of(event.topics)[0]

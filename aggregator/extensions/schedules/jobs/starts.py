@@ -61,7 +61,6 @@ from hourglass.extensions.schedules.contracts.start_rejections import (
 from hourglass.extensions.schedules.contracts.status import (
     RECREATE_ADVICE,
     MissedOccurrence,
-    PossibleStart,
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.call_marks import owes_calls
@@ -95,17 +94,6 @@ MIN_RECHECK_S = 2.0
 """The least time between two checks of an event that waits for a chain time, which advances only with blocks."""
 
 log = structlog.get_logger(__name__)
-
-
-@dataclass(frozen=True, slots=True)
-class ScheduleSnapshot:
-    """A schedule's state as displayed in the console."""
-
-    stands: ScheduleOverview
-    error: str
-    """The reason why the due occurrence has not started, or an empty string if nothing prevents it."""
-    due: PossibleStart | None = None
-    """The first occurrence that is waiting to be started, if any."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -567,28 +555,8 @@ class StartWork(Work[DueStart]):
 
     # ── Status for the console and metrics ────────────────────────────────────────────────────────────
 
-    def snapshots(self) -> tuple[ScheduleSnapshot, ...]:
-        """Return the state of all schedules, for display.
-
-        Schedules that belong to their workflow's creator come first. The other schedules follow, ordered by deposit.
-        """
-        start_snapshots = []
-        for overview in rank_schedules(self.overview):
-            waiting = (
-                due
-                for due in self.starts.by_schedule.get(overview.schedule, {}).values()
-                if not due.is_started
-            )
-            first = next(waiting, None)
-            skip = self._current_skip(overview.schedule)
-            stands = overview if skip is None else replace(overview, next_at=skip.next_at)
-            error = "" if first is None else self._start_error(first)
-            start_snapshots.append(
-                ScheduleSnapshot(stands, error, None if first is None else self._to_possible_start(first))
-            )
-        return tuple(start_snapshots)
-
-    def _start_error(self, start: DueStart) -> str:
+    def start_error(self, start: DueStart) -> str:
+        """Return the reason why a due occurrence has not started, or an empty string if nothing prevents it."""
         schedule = start.occurrence.schedule
         obstacle = self._obstacles.get(schedule)
         return start.progress.error or (self._unpaid_error(schedule) if obstacle is None else obstacle.detail)
@@ -599,7 +567,8 @@ class StartWork(Work[DueStart]):
             return name_obstacle(obstacle)
         return "transaction" if start.progress.error else ""
 
-    def _current_skip(self, schedule: Address) -> Skip | None:
+    def current_skip(self, schedule: Address) -> Skip | None:
+        """Return the skip of the schedule's current occurrence, or None if no skip is known."""
         for skipping in self._skipping.values():
             if schedule in skipping:
                 return skipping[schedule]
@@ -627,15 +596,9 @@ class StartWork(Work[DueStart]):
             else ""
         )
 
-    def _to_possible_start(self, start: DueStart) -> PossibleStart:
-        if start.occurrence.event is None:
-            return PossibleStart(start.occurrence.at)
-        now = 0 if self.head is None else self.head.timestamp
-        return PossibleStart(now - int(self.now - start.progress.since), start.occurrence.at)
-
     async def latest_missed_occurrence(self, schedule: Address) -> MissedOccurrence | None:
         """Return the schedule's latest occurrence if it was skipped or missed, for display in the console."""
-        if (skip := self._current_skip(schedule)) is not None:
+        if (skip := self.current_skip(schedule)) is not None:
             return MissedOccurrence(skip.outcome)
         return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from aggregator.console.rendering import render_page
 from aggregator.extensions.schedules.console_pages import TEMPLATES, add_trigger_names, build_schedule_page
-from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot
+from aggregator.extensions.schedules.console_snapshots import ScheduleSnapshot
 from hourglass import Context, Workflow
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import PossibleStart, describe_schedule

@@ -12,8 +12,9 @@ import structlog
 from support import samples
 from support.waiting import on_virtual_time
 
+from aggregator.extensions.schedules.console_snapshots import ScheduleSnapshot, take_snapshots
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
-from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed
+from aggregator.extensions.schedules.jobs.starts import StartWork, rotation_seed
 from aggregator.extensions.schedules.metrics import schedule_metric_families
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.timing import TimingConfig
@@ -191,7 +192,7 @@ def work(contract: Contract, *who: Address, turn_s: float = NEVER_S, for_s: floa
             kinds = [kind for worker in workers for kind in (worker, worker.payments)]
             tasks = [group.create_task(kind.run(group)) for kind in kinds]
             await asyncio.sleep(for_s)
-            contract.shown = workers[0].snapshots()
+            contract.shown = take_snapshots(workers[0])
             for task in tasks:
                 task.cancel()
         return workers
