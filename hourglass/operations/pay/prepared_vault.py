@@ -3,12 +3,13 @@
 A command changes the current vault first. If it is interrupted, `VaultSwitch` shows the difference.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.at_cost import AtCostVault, Lock
+from hourglass.chain.fees.day_locks import Start, sum_day_locks
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.fees.vault_switch import SPONSORED, Standing, VaultSwitch
@@ -16,6 +17,7 @@ from hourglass.errors import ChainError
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.next_vault import find_next_vault, find_successor
 from hourglass.operations.payer import Payer
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
 
@@ -43,20 +45,27 @@ async def read_vault_switch(
 
 
 async def _sum_by_workflow(chain: EvmChain, locks: Sequence[Lock], start_gas_wei: int) -> dict[str, int]:
-    """Return the wei that each workflow's starts need.
+    """Return the wei that each workflow's starts need in one day.
 
-    A repeated start counts once, because an ended stream keeps its lock for a while beside its successor's.
+    Executions with the same initiator and payload are a series, whose starts keep their distance. Different series can
+    always meet on one day.
     """
-    needs: dict[tuple[str, Address, bytes], int] = {}
+    running: defaultdict[tuple[str, Address, bytes], list[Start]] = defaultdict(list)
+    largest: Counter[tuple[str, Address, bytes]] = Counter()
     for lock in locks:
         view = await chain.execution(lock.execution)
         if view is None or (workflow := await chain.workflow(view.workflow_id)) is None:
             continue  # A reorg has removed the start.
-        start = workflow.definition.name, view.initiator, view.payload
-        needs[start] = max(needs.get(start, 0), lock.at_start + start_gas_wei)
+        series = workflow.definition.name, view.initiator, view.payload
+        wei = lock.at_start + start_gas_wei
+        largest[series] = max(largest[series], wei)
+        # An ended stream keeps its lock beside its successor's only until the refund.
+        if view.status is ExecutionStatus.RUNNING:
+            running[series].append(Start(view.started_at, wei))
     totals: Counter[str] = Counter()
-    for (name, _, _), wei in needs.items():
-        totals[name] += wei
+    for series, wei in largest.items():
+        name, _, _ = series
+        totals[name] += max(wei, sum_day_locks(running[series]))
     return totals
 
 

@@ -29,7 +29,9 @@ from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.review.exposure import Exposure
 from hourglass.operations.schedules import sponsoring
 from hourglass.operations.schedules.sponsoring import end_sponsorship, plan_delivery_grant, sponsor
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.schedules.terms import DAY_S
 
 ETHER = 10**18
 OLD, NEW, OWNER, MACHINE, DELIVERIES, SCHEDULE, LATER_SCHEDULE = (
@@ -92,8 +94,12 @@ def returning(value: Any) -> Callable[..., Awaitable[Any]]:
     return read
 
 
-def lock_of(workflow: str, wei: int) -> Lock:
-    return Lock(ExecutionId(workflow.encode()), at_start=wei, left=ETHER // 100)
+def lock_of(
+    workflow: str, wei: int, started_at: int = 0, status: ExecutionStatus = ExecutionStatus.RUNNING
+) -> Lock:
+    """Return a lock whose execution's ID holds what `World` reports about that execution."""
+    execution = ExecutionId(f"{workflow} {started_at} {status.name}".encode())
+    return Lock(execution, at_start=wei, left=ETHER // 100)
 
 
 class World:
@@ -107,11 +113,18 @@ class World:
         async def search(vault: MemoryVault, *_: object) -> list[dict[str, Address]]:
             return [{"spender": spender} for spender in vault.limits]
 
-        async def execution(name: bytes) -> SimpleNamespace:
-            return SimpleNamespace(workflow_id=name, initiator=SCHEDULE, payload=b"")
+        async def execution(execution_id: bytes) -> SimpleNamespace:
+            name, started_at, status = execution_id.decode().split()
+            return SimpleNamespace(
+                workflow_id=name,
+                initiator=SCHEDULE,
+                payload=b"",
+                started_at=int(started_at),
+                status=ExecutionStatus[status],
+            )
 
-        async def workflow(name: bytes) -> SimpleNamespace:
-            return SimpleNamespace(definition=SimpleNamespace(name=name.decode()))
+        async def workflow(name: str) -> SimpleNamespace:
+            return SimpleNamespace(definition=SimpleNamespace(name=name))
 
         fees = returning(SimpleNamespace(base_fee_wei=10**9, priority_fee_wei=0))
         chain: Any = SimpleNamespace(
@@ -338,9 +351,24 @@ async def test_a_lock_that_returns_after_a_withdrawal_moves_only_its_own_amount(
         ([lock_of("first", ETHER // 100), lock_of("second", ETHER)], False),
         ([lock_of("first", 3 * ETHER // 2)], True),
         ([lock_of("first", ETHER), lock_of("second", ETHER)], True),
-        ([lock_of("first", ETHER), lock_of("first", ETHER)], False),
+        ([lock_of("first", ETHER, status=ExecutionStatus.CANCELLED), lock_of("first", ETHER, 60)], False),
+        ([lock_of("first", 3 * ETHER // 2, status=ExecutionStatus.CANCELLED)], True),
+        ([lock_of("first", 2 * ETHER // 5, hour * 3_600) for hour in (12, 18, 24, 30)], True),
+        ([lock_of("first", ETHER), lock_of("first", ETHER, 6 * DAY_S)], False),
+        ([lock_of("first", ETHER, 30), lock_of("first", ETHER, DAY_S)], False),
+        ([lock_of("first", ETHER), lock_of("second", ETHER, 3 * DAY_S)], True),
     ],
-    ids=["both fit", "one is too long", "each fits alone", "a stream and its successor"],
+    ids=[
+        "both fit",
+        "one is too long",
+        "each fits alone",
+        "a stream and its successor",
+        "an ended stream that is too long",
+        "overlapping starts of one day",
+        "a handover after six days",
+        "a daily start that was late",
+        "two workflows that began on different days",
+    ],
 )
 async def test_a_start_beyond_three_budgets_is_a_difference_until_the_budget_is_raised(
     world: World, locks: list[Lock], is_rejected: bool
