@@ -382,6 +382,13 @@ async def test_a_start_beyond_three_budgets_is_a_difference_until_the_budget_is_
     assert (await world.compare()).list_differences() == []
 
 
+async def test_streams_that_are_started_by_hand_with_one_payload_add_up(world: World) -> None:
+    world.old.running = [lock_of("first", ETHER)]
+    single_wei = (await world.compare()).all_starts_wei
+    world.old.running *= 3
+    assert (await world.compare()).all_starts_wei == 3 * single_wei
+
+
 @pytest.mark.parametrize(
     ("old_parts", "moved", "raised", "limit"),
     [
