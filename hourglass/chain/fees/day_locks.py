@@ -7,7 +7,8 @@ their starts can fall on one day.
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.schedules.occurrences import matching_minutes
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule
 
 START_DELAY_S = 600
 """The allowance for a late start, without which two starts of a daily schedule could seem to share a day."""
@@ -35,3 +36,14 @@ def sum_day_locks(starts: Iterable[Start], held_s: int = DAY_S) -> int:
             oldest += 1
         most = max(most, locked)
     return most
+
+
+def count_day_locks(schedule: Schedule, duration_s: int) -> int:
+    """Return the most locks that one day's starts of a schedule hold at once, if each execution lasts this long."""
+    if schedule.overlap is not Overlap.START:
+        return 1
+    if schedule.cron is None:
+        times = list(range(0, min(duration_s, DAY_S), schedule.interval_s))
+    else:
+        times = [60 * minute for minute in matching_minutes(schedule.cron)]
+    return max(1, sum_day_locks((Start(time, 1) for time in times), duration_s))

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING, assert_never
 
+from hourglass.chain.fees.day_locks import count_day_locks
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, MAX_BUDGETS_PER_DAY
 from hourglass.chain.transactions.pricing import HIGHEST_REFUNDED_TIP_WEI, LOWEST_REFUNDED_TIP_WEI
 from hourglass.extensions.costs.executions import (
@@ -80,6 +81,8 @@ class Load:
     """An execution that skips no phase, without its ticks."""
     concurrent: int
     """The executions that run at once."""
+    day_locks: int
+    """The locks that one day's starts hold at once."""
     locked_fees: int
     day_fees: int
     """The most fees that one execution can cost in a day."""
@@ -112,11 +115,13 @@ class Load:
             else 1
             for schedule in schedules
         )
+        day_locks = sum(count_day_locks(schedule, duration_s) for schedule in schedules)
         if service.event_schedules or not schedules:
             events = BUSY_DAY_STARTS * max(1, service.event_schedules)
             action = execution
             busy = busy + events
             concurrent += max(1, service.event_schedules)
+            day_locks += max(1, service.event_schedules)
         phase_fees = tariff.phase_fee * len(definition.phases)
         day_fees = phase_fees
         for phase in definition.phases:
@@ -128,7 +133,17 @@ class Load:
         locked_fees = phase_fees + terms.most_tick_fees(definition)
         whole = Cost(execution.gas, phase_fees, execution.results, execution.deliveries)
         return cls(
-            definition, idle, starts, action, busy, execution, whole, concurrent, locked_fees, day_fees
+            definition,
+            idle,
+            starts,
+            action,
+            busy,
+            execution,
+            whole,
+            concurrent,
+            day_locks,
+            locked_fees,
+            day_fees,
         )
 
 
@@ -179,14 +194,16 @@ class Pricing:
         return load.locked_fees + self._locked_gas(load) + LOCKED_START_GAS * self._lock_price
 
     def locking(self, loads: Sequence[Load], with_spare: bool = False) -> int:
-        """Return the budget under which all concurrent executions can lock their whole streams on the same day.
+        """Return the budget under which one day's starts can lock their whole streams.
 
         At most `MAX_BUDGETS_PER_DAY` budgets leave a balance in a day, including locks. With the spare, one of those
         budgets stays for the day's gas, and one more execution fits, as a renewal or a handover needs.
         """
+        locks = sum(load.day_locks * (load.locked_fees + self._locked_gas(load)) for load in loads)
+        day_wei = locks + LOCKED_START_GAS * self._lock_price
         if not with_spare:
-            return -(-self.balance(loads) // MAX_BUDGETS_PER_DAY)
-        return -(-(self.balance(loads) + max(map(self.start_lock, loads))) // (MAX_BUDGETS_PER_DAY - 1))
+            return -(-day_wei // MAX_BUDGETS_PER_DAY)
+        return -(-(day_wei + max(map(self.start_lock, loads))) // (MAX_BUDGETS_PER_DAY - 1))
 
     def balance(self, loads: Sequence[Load]) -> int:
         """Return the balance with which all concurrent executions can start."""

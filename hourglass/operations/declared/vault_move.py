@@ -134,7 +134,7 @@ class _VaultMove:
                 start_wei=max(switch.start_wei, forecast.least_balance),
                 # The release may shorten the streams that run now.
                 locks_by_workflow={name: wei for name, wei in locks.items() if name not in self.workflows},
-                declared_locks_wei=sum(start.lock * start.concurrent for start in forecast.starts),
+                declared_locks_wei=sum(start.lock * start.day_locks for start in forecast.starts),
             )
         return switch
 

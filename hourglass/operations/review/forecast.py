@@ -105,15 +105,15 @@ class StartNeed:
     lock: int
     stream_fees: int
     """The part of the lock that pays for ticks, and grows with the streams' timeouts."""
-    concurrent: int
-    """The workflow's executions that run at once. Each has its own lock."""
+    day_locks: int
+    """The locks that one day's starts of the workflow hold at once."""
 
     @classmethod
     def of(cls, load: Load, pricing: Pricing) -> Self:
         """Return the needs of one service at this gas price."""
         stream_fees = load.locked_fees - load.whole_execution.fee
         least_budget = max(pricing.headroom(load), load.day_fees)
-        return cls(load.definition.name, least_budget, pricing.start_lock(load), stream_fees, load.concurrent)
+        return cls(load.definition.name, least_budget, pricing.start_lock(load), stream_fees, load.day_locks)
 
     def is_admitted(self, budget: int) -> bool:
         """Return True if the budget admits the start."""

@@ -75,7 +75,7 @@ def _occurrences_from(cron: Cron, minute: int) -> Iterator[int]:
             earliest = in_day if day == first else 0
             yield from (
                 _to_timestamp(day, minute_of_day)
-                for minute_of_day in _matching_minutes(cron)
+                for minute_of_day in matching_minutes(cron)
                 if minute_of_day >= earliest
             )
 
@@ -88,7 +88,7 @@ def _occurrences_until(cron: Cron, minute: int) -> Iterator[int]:
             last = in_day if day == first else MINUTES_OF_DAY
             yield from (
                 _to_timestamp(day, minute_of_day)
-                for minute_of_day in reversed(_matching_minutes(cron))
+                for minute_of_day in reversed(matching_minutes(cron))
                 if minute_of_day <= last
             )
 
@@ -107,7 +107,7 @@ def _to_timestamp(day: int, minute: int) -> int:
 
 
 @lru_cache(CRON_CACHE_SIZE)
-def _matching_minutes(cron: Cron) -> tuple[int, ...]:
+def matching_minutes(cron: Cron) -> tuple[int, ...]:
     """Return the minutes of the day that match the cron expression."""
     return tuple(
         hour * 60 + minute

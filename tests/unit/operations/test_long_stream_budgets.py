@@ -25,6 +25,18 @@ def stream(timeout_s: int, name: str = "stream") -> Service:
     return Service.of(workflow)
 
 
+def price_stream(timeout_s: int, every: str, overlap: str) -> Service:
+    """Return a stream without an alarm, whose executions may therefore overlap."""
+    workflow = Workflow("prices", operator_set=1, threshold="66.67%")
+    workflow.every(every, overlap=overlap)
+
+    @workflow.continuous(interval="1m", timeout=timeout_s, tolerance=1, keep="latest")
+    async def price(ctx: Context) -> int:
+        return 1
+
+    return Service.of(workflow)
+
+
 def predict(*services: Service) -> Forecast:
     return forecast(services, Tariff.at_cost(TERMS), ASSUMED_BASE_FEE_WEI)
 
@@ -43,6 +55,35 @@ def test_the_advised_budget_admits_every_stream_and_a_renewal_beside_a_whole_bud
     assert sum(locks) + max(locks) < (MAX_BUDGETS_PER_DAY - 1) * outlook.advised_budget
     assert sum(locks) < MAX_BUDGETS_PER_DAY * outlook.least_budget
     assert budget_warnings(outlook, None) == []
+
+
+@pytest.mark.parametrize(
+    ("every", "overlap", "timeout_s", "day_locks"),
+    [
+        ("6d", "start", 6 * DAY_S + 120, 1),
+        ("1d", "start", 3 * DAY_S, 1),
+        ("@daily", "start", DAY_S + 120, 1),
+        ("6h", "start", DAY_S, 4),
+        ("6h", "start", 3 * DAY_S, 4),
+        ("6h", "start", 7 * 3_600, 2),
+        ("6h", "start", 3_600, 1),
+        ("0 9-11 * * 1", "start", DAY_S, 3),
+        ("6h", "skip", DAY_S, 1),
+    ],
+)
+def test_locks_add_up_only_if_they_overlap_and_their_starts_share_a_day(
+    every: str, overlap: str, timeout_s: int, day_locks: int
+) -> None:
+    (start,) = predict(price_stream(timeout_s, every, overlap)).starts
+    assert start.day_locks == day_locks
+
+
+def test_a_six_day_stream_with_a_short_overlap_needs_a_budget_for_one_lock() -> None:
+    outlook = predict(price_stream(6 * DAY_S + 120, "6d", "start"))
+    (start,) = outlook.starts
+    assert outlook.least_budget < start.lock // 2
+    (advice,) = budget_warnings(outlook, start.lock // 2)
+    assert ("on a busy day" in advice, "gaps" in advice) == (True, False)
 
 
 def test_a_budget_that_covers_a_day_but_not_the_lock_is_named_with_the_length_that_fits() -> None:

@@ -315,16 +315,16 @@ async def test_a_skipped_payment_is_not_exposed(world: World, prepared: int) -> 
 
 
 @pytest.mark.parametrize(
-    ("declared", "concurrent", "is_rejected"),
+    ("declared", "day_locks", "is_rejected"),
     [(ETHER // 10, 1, False), (ETHER, 1, True), (ETHER // 10, 4, False), (ETHER // 10, 6, True)],
 )
 async def test_a_publication_adds_its_declared_starts_to_the_other_projects_locks(
-    world: World, declared: int, concurrent: int, is_rejected: bool
+    world: World, declared: int, day_locks: int, is_rejected: bool
 ) -> None:
     world.old.running = [lock_of("first", ETHER), lock_of("second", ETHER)]
     funding: Any = SimpleNamespace(
         forecast=SimpleNamespace(
-            least_balance=0, starts=[SimpleNamespace(lock=declared, concurrent=concurrent)]
+            least_balance=0, starts=[SimpleNamespace(lock=declared, day_locks=day_locks)]
         )
     )
     plan = Plan(funding=funding)
