@@ -86,20 +86,21 @@ class AtCostVault(FeeVault):
         vault = await FeeVault.find(chain)
         return None if vault is None else await cls.at(chain, vault.address)
 
-    async def find_replaced(self) -> "AtCostVault | None":
-        """Return the last at-cost vault before this one, or None if there is none or this one is not current.
+    async def find_replaced(self) -> "list[AtCostVault]":
+        """Return the at-cost vaults before this one, latest first, or none if this one is not current.
 
-        A payer's choices carry over from that vault, even if a vault of an earlier kind came between the two.
+        A payer's choice carries over from the latest vault that holds one, because a payer may never use a vault.
         """
         vaults = await self._read_numbered()
         if vaults[-1:] != [self.address]:
-            return None
-        for address in reversed(vaults):
-            if address == self.address or not await self.chain.has_code(address):
-                continue
-            if (replaced := await AtCostVault.at(self.chain, address)) is not None:
-                return replaced
-        return None
+            return []
+        return [
+            replaced
+            for address in dict.fromkeys(reversed(vaults))
+            if address != self.address
+            and await self.chain.has_code(address)
+            and (replaced := await AtCostVault.at(self.chain, address)) is not None
+        ]
 
     async def find_previous_address(self) -> Address | None:
         """Return the vault that the latest switch ended, or None if the state machine has had only one.

@@ -55,9 +55,9 @@ class Part:
     """The account's limit, which may also serve projects without a record."""
     balance: int
     unmoved: int = 0
-    """The project's share of `limit` that only the replaced vault records. See `with_unmoved_projects`."""
-    recorded_in: AtCostVault | None = None
-    """The replaced vault, if `with_unmoved_projects` has found a record of this project there."""
+    """The project's share of `limit` that only a replaced vault records. See `with_unmoved_projects`."""
+    recorded_in: Sequence[AtCostVault] = ()
+    """The replaced vaults in which `with_unmoved_projects` has found a record of this project, latest first."""
 
     @classmethod
     async def read(cls, site: DeploymentSite, at: AtCostVault | GasDeposits, names: Iterable[str]) -> "Part":
@@ -85,17 +85,29 @@ class Part:
         """Return the part with the unrecorded rest of a moved budget as the other projects' share.
 
         A move copies the whole budget, but only the part of the project that is published, because a record marks a
-        deposit as paid. The replaced vault's records show how much of the rest can belong to others.
+        deposit as paid. The replaced vaults' records show how much of the rest can belong to others.
         """
         recorded = self.own + self.others
         if not isinstance(self.contract, AtCostVault) or not 0 < recorded < self.limit:
             return self
-        if (replaced := await self.contract.find_replaced()) is None:
-            return self
-        own, total = await replaced.part_of(self.site.target.address, self.keys)
-        unmoved = 0 if self.own else min(own, self.limit - recorded)
-        others = self.others + min(self.limit - recorded - unmoved, total - own)
-        return replace(self, others=others, unmoved=unmoved, recorded_in=replaced if own else None)
+        owner = self.site.target.address
+        rest = self.limit - recorded
+        room = rest
+        unmoved = 0
+        others = 0
+        recorded_in = []
+        for replaced in await self.contract.find_replaced():
+            own, total = await replaced.part_of(owner, self.keys)
+            if own:
+                recorded_in.append(replaced)
+            if not self.own and not unmoved:
+                unmoved = min(own, room)
+            others += min(total - own, room)
+            # An earlier vault's records can explain only what this vault had left unrecorded too.
+            if budget := await replaced.budget(owner):
+                room = max(0, min(room, budget - total))
+        others = self.others + min(rest - unmoved, others)
+        return replace(self, others=others, unmoved=unmoved, recorded_in=tuple(recorded_in))
 
     @property
     def share(self) -> int:
@@ -165,8 +177,8 @@ class Part:
 
     async def _clear(self, limit: int) -> None:
         payer = self.site.target
-        # The old record goes first, so that a repeated command cannot subtract it twice.
-        if (replaced := self.recorded_in) is not None:
+        # The old records go first, so that a repeated command cannot subtract the share twice.
+        for replaced in reversed(self.recorded_in):
             await payer.send(replaced.build_set_part_call(self.keys, 0, await replaced.budget(payer.address)))
         await self.write(0, limit)
 
@@ -290,12 +302,10 @@ class BalancePlanner:
         return not (part.limit or await has_emitted(self.vault, "BudgetSet", self.payer.address))
 
     async def _was_stopped_before_switch(self) -> bool:
-        """Return True if the owner had set the replaced vault's budget to zero, and has allowed none here since."""
+        """Return True if the owner had last set a replaced vault's budget to zero, and has allowed none since."""
         owner = self.payer.address
-        replaced = await self.vault.find_replaced()
+        replaced = await self._find_last_budget_choice()
         if replaced is None or await replaced.budget(owner):
-            return False
-        if not await has_emitted(replaced, "BudgetSet", owner):
             return False
         if any(event["perDay"] for event in await search_events(self.vault, "BudgetSet", [owner])):
             return False
@@ -305,12 +315,25 @@ class BalancePlanner:
             return True
         return any([await replaced.sponsors(owner, schedule) for schedule in self._existing_schedules])
 
+    async def _find_last_budget_choice(self) -> AtCostVault | None:
+        """Return the latest replaced vault in which the owner has set a budget, even one of zero."""
+        owner = self.payer.address
+        for replaced in await self.vault.find_replaced():
+            if await replaced.budget(owner) or await has_emitted(replaced, "BudgetSet", owner):
+                return replaced
+        return None
+
     async def _has_budget_of_0_8(self, part: Part) -> bool:
         """Return True if the parts exceed a budget that was moved from a vault in which projects did not add up."""
         if part.own + part.others <= part.limit:
             return False
-        replaced = await self.vault.find_replaced()
-        return replaced is not None and not replaced.has_overdraft
+        for replaced in await self.vault.find_replaced():
+            if not replaced.has_overdraft:
+                return True
+            # A vault that only passed the budget on, or that was never used, holds no choice.
+            if await replaced.budget(self.payer.address) not in (0, part.limit):
+                break
+        return False
 
     def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
         """Return the project's part, and the account's budget, which other projects may need and is never lowered."""

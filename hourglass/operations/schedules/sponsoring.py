@@ -69,20 +69,21 @@ async def plan_delivery_grant(
 ) -> DeliveryGrant | None:
     """Return the permission that deliveries lack, or None if the owner's own choice stands. Raises ChainError.
 
-    A switch of vaults undoes no choice: a daily limit in the replaced vault carries over, and so does a revocation.
+    A switch of vaults undoes no choice: a daily limit in a replaced vault carries over, and so does a revocation.
     """
     if await vault.sponsors(owner, deliveries) or await has_emitted(
         vault, "SpenderAllowed", owner, deliveries
     ):
         return None
-    replaced = await vault.find_replaced()
-    if replaced is None or await replaced.sponsors(owner, deliveries):
-        return DeliveryGrant(deliveries)
-    allowance = await replaced.allowance(owner, deliveries)
-    if allowance is not None and allowance.per_day:
-        return DeliveryGrant(deliveries, allowance.per_day)
-    is_revoked = await has_emitted(replaced, "SpenderAllowed", owner, deliveries)
-    return None if is_revoked else DeliveryGrant(deliveries)
+    for replaced in await vault.find_replaced():
+        if await replaced.sponsors(owner, deliveries):
+            break
+        allowance = await replaced.allowance(owner, deliveries)
+        if allowance is not None and allowance.per_day:
+            return DeliveryGrant(deliveries, allowance.per_day)
+        if await has_emitted(replaced, "SpenderAllowed", owner, deliveries):
+            return None
+    return DeliveryGrant(deliveries)
 
 
 async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool:

@@ -47,4 +47,9 @@ async def test_only_the_lookup_of_a_payers_choices_skips_a_vault_of_an_earlier_k
     chain.view_or_none.side_effect = lambda _contract, address, _view: None if address == SECOND else 3
     vault = AtCostVault(chain, THIRD)
     assert await vault.find_previous_address() == SECOND
-    assert await vault.find_replaced() == AtCostVault(chain, FIRST)
+    assert await vault.find_replaced() == [AtCostVault(chain, FIRST)]
+
+
+async def test_a_vault_that_was_replaced_twice_is_listed_once_in_its_latest_place() -> None:
+    chain = chain_with([FIRST, THIRD, SECOND, FIRST, THIRD])
+    assert [vault.address for vault in await AtCostVault(chain, THIRD).find_replaced()] == [FIRST, SECOND]

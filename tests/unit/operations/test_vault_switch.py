@@ -34,8 +34,8 @@ from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import DAY_S
 
 ETHER = 10**18
-OLD, NEW, OWNER, MACHINE, DELIVERIES, SCHEDULE, LATER_SCHEDULE = (
-    Address(bytes([n]) * 20) for n in range(1, 8)
+OLD, NEW, OWNER, MACHINE, DELIVERIES, SCHEDULE, LATER_SCHEDULE, THIRD = (
+    Address(bytes([n]) * 20) for n in range(1, 9)
 )
 
 
@@ -482,6 +482,103 @@ async def test_deliveries_get_the_owners_latest_choice_after_the_switch(
     await sponsor(world.payer, world.new, [SCHEDULE], await plan_delivery_grant(world.new, OWNER, DELIVERIES))
     assert (world.new.limits.get(DELIVERIES), world.new.limits[SCHEDULE]) == (limit, SPONSORED)
     assert await plan_delivery_grant(world.new, OWNER, DELIVERIES) is None
+
+
+def switch_twice(world: World, monkeypatch: pytest.MonkeyPatch) -> MemoryVault:
+    """Replace the new vault too, and return the third vault."""
+
+    async def at(_chain: object, address: Address) -> MemoryVault:
+        return {OLD: world.old, NEW: world.new}[address]
+
+    complete_switch(world, monkeypatch)
+    monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([OLD, NEW, THIRD]))
+    monkeypatch.setattr(AtCostVault, "at", at)
+    return MemoryVault(world.payer.chain, THIRD)
+
+
+@pytest.mark.parametrize(
+    ("old_limit", "new_limit", "limit"),
+    [(0, None, None), (7, None, 7), (None, None, SPONSORED), (0, SPONSORED, SPONSORED), (7, 0, None)],
+    ids=["revoked", "limited", "no choice", "sponsored since", "revoked since"],
+)
+async def test_deliveries_get_the_owners_latest_choice_after_two_switches(
+    world: World,
+    monkeypatch: pytest.MonkeyPatch,
+    old_limit: int | None,
+    new_limit: int | None,
+    limit: int | None,
+) -> None:
+    third = switch_twice(world, monkeypatch)
+    world.old.limits = {} if old_limit is None else {DELIVERIES: old_limit}
+    world.new.limits = {} if new_limit is None else {DELIVERIES: new_limit}
+    await sponsor(world.payer, third, [], await plan_delivery_grant(third, OWNER, DELIVERIES))
+    assert third.limits.get(DELIVERIES) == limit
+
+
+@pytest.mark.parametrize(("new_budget", "paid"), [(0, 0), (ETHER, ETHER)], ids=["never used", "resumed"])
+async def test_a_stop_lasts_through_two_switches_unless_a_budget_was_set_between_them(
+    world: World, monkeypatch: pytest.MonkeyPatch, new_budget: int, paid: int
+) -> None:
+    async def has_set_budget(vault: MemoryVault, *_: object) -> bool:
+        return vault is world.old or bool(vault.per_day)
+
+    third = switch_twice(world, monkeypatch)
+    monkeypatch.setattr(declared_balance, "has_emitted", has_set_budget)
+    monkeypatch.setattr(declared_balance, "search_events", returning([]))
+    monkeypatch.setattr(declared_balance, "is_latest_vault", returning(True))
+    world.old.per_day = 0
+    world.new.per_day = new_budget
+    plan = Plan()
+    planner = BalancePlanner(
+        plan, world.payer, third, Budget(deposit="1 ether", per_day="1 ether"), ["first"]
+    )
+    review: Any = SimpleNamespace(forecast=SimpleNamespace(advised_budget=ETHER))
+    await planner.add_steps(None, review, pays_executions=False)
+    assert plan.balance is not None
+    assert (plan.balance.balance, plan.balance.limit) == (paid, paid)
+
+
+@pytest.mark.parametrize(
+    ("new_parts", "share", "limit"),
+    [({"first": 2}, 4, 9), ({"first": 2, "second": 1, "third": 3}, 1, 9), ({"first": 6}, 0, 5)],
+    ids=["moved neither time", "changed between the switches", "given up between the switches"],
+)
+async def test_a_project_keeps_its_latest_share_through_two_switches(
+    world: World, monkeypatch: pytest.MonkeyPatch, new_parts: dict[str, int], share: int, limit: int
+) -> None:
+    async def read_part(vault: MemoryVault, name: str) -> Part:
+        return await Part.read(DeploymentSite(world.payer, world.payer), vault, [name])
+
+    third = switch_twice(world, monkeypatch)
+    for vault, parts in (
+        (world.old, {"first": 2, "second": 4}),
+        (world.new, new_parts),
+        (third, {"first": 2}),
+    ):
+        for name, per_day in parts.items():
+            await (await read_part(vault, name)).write(per_day, 6)
+    assert (await (await read_part(third, "second")).with_unmoved_projects()).share == share
+    await (await (await read_part(third, "first")).with_unmoved_projects()).top_up(0, 5)
+    assert third.per_day == limit
+
+
+@pytest.mark.parametrize(("new_budget", "is_optional"), [(0, True), (ETHER, True), (3 * ETHER, False)])
+async def test_raising_a_budget_of_0_8_stays_optional_until_another_vault_has_changed_it(
+    world: World, monkeypatch: pytest.MonkeyPatch, new_budget: int, is_optional: bool
+) -> None:
+    third = switch_twice(world, monkeypatch)
+    monkeypatch.setattr(declared_balance, "is_latest_vault", returning(True))
+    world.old.has_overdraft = False
+    world.new.per_day = new_budget
+    for name in ("first", "second"):
+        await (await Part.read(DeploymentSite(world.payer, world.payer), third, [name])).write(ETHER, ETHER)
+    plan = Plan()
+    planner = BalancePlanner(
+        plan, world.payer, third, Budget(deposit="1 ether", per_day="1 ether"), ["first"]
+    )
+    review: Any = SimpleNamespace(forecast=SimpleNamespace(advised_budget=ETHER))
+    await planner.add_steps(None, review, pays_executions=False)
+    assert [step.is_optional for step in plan.steps] == [is_optional]
 
 
 async def test_a_plan_names_the_carried_limit_and_needs_no_new_consent_once_it_is_set(
