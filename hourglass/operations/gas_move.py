@@ -159,7 +159,10 @@ async def _plan_terms(
     payer: Payer, earlier: GasDeposits, connect_source: ConnectSource
 ) -> list[Callable[[], Awaitable[object]]]:
     """Return the calls that give this release's contract an earlier one's covered contracts, reserves and terms."""
+    current = GasDeposits(payer.chain, earlier.block)
     account = await earlier.account(payer.address)
+    # An interrupted move may have moved half of the ether.
+    balance_wei = account.balance + (await current.account(payer.address)).balance
     targets = await earlier.targets(payer.address)
     changes: list[Callable[[], Awaitable[object]]] = [
         partial(
@@ -168,7 +171,7 @@ async def _plan_terms(
         for address, target in targets.items()
     ]
     # An interrupted move may have copied a cover that the owner has revoked since.
-    copied = await GasDeposits(payer.chain, earlier.block).targets(payer.address)
+    copied = await current.targets(payer.address)
     changes += [
         partial(send_to_deposits, payer, GAS_DEPOSITS, "setTarget", address, 0, 0)
         for address in copied
@@ -179,7 +182,7 @@ async def _plan_terms(
         reserve = await earlier.reserve(payer.address, address)
         if not reserve.is_set and address in feeds:
             keys = await read_pushed_keys(await connect_source(), payer.chain, address)
-            reserve = choose_reserve(reserve, None, keys, account.balance - reserve.all_reserves, len(feeds))
+            reserve = choose_reserve(reserve, None, keys, balance_wei - reserve.all_reserves, len(feeds))
             if reserve.is_set:
                 payer.progress.note(_describe_default_reserve(address, reserve, payer.chain.chain_id))
         if reserve.is_set:
@@ -189,7 +192,7 @@ async def _plan_terms(
     source = await connect_source()
     # A move must not change who is paid today.
     if source.chain_id == payer.chain.chain_id and set(await source.aggregators()) <= set(account.relayers):
-        relayers = await add_aggregators(GasDeposits(payer.chain, earlier.block), payer.chain, relayers)
+        relayers = await add_aggregators(current, payer.chain, relayers)
     # Aggregators switch to the new contract once it has the terms.
     return [
         *changes,

@@ -42,20 +42,26 @@ async def test_a_resumed_move_ends_a_cover_that_was_revoked_meanwhile(
 
 
 @pytest.mark.parametrize(
-    ("reserve", "balance_wei", "is_added"),
+    ("reserve", "balance_wei", "moved_wei", "is_added"),
     [
-        (GasReserve(), 10**18, True),
-        (GasReserve(), 0, False),
-        (GasReserve(size=5, is_set=True), 10**18, False),
+        (GasReserve(), 10**18, 0, True),
+        (GasReserve(), 10**18 // 2, 10**18 // 2, True),
+        (GasReserve(), 0, 0, False),
+        (GasReserve(size=5, is_set=True), 10**18, 0, False),
     ],
-    ids=["no reserve", "nothing to reserve", "a copied reserve"],
+    ids=["no reserve", "a resumed move", "nothing to reserve", "a copied reserve"],
 )
 async def test_a_move_names_only_a_reserve_that_it_adds(
-    earlier: AsyncMock, monkeypatch: pytest.MonkeyPatch, reserve: GasReserve, balance_wei: int, is_added: bool
+    earlier: AsyncMock,
+    monkeypatch: pytest.MonkeyPatch,
+    reserve: GasReserve,
+    balance_wei: int,
+    moved_wei: int,
+    is_added: bool,
 ) -> None:
     monkeypatch.setattr(gas_move, "can_have_reserve", AsyncMock(return_value=True))
     monkeypatch.setattr(gas_move, "read_pushed_keys", AsyncMock(return_value=frozenset()))
-    earlier.account.return_value = GasAccount(balance=balance_wei, per_day=10)
+    earlier.account.side_effect = [GasAccount(balance=balance_wei, per_day=10), GasAccount(balance=moved_wei)]
     earlier.targets.return_value = {"FEED": Mock()}
     earlier.reserve.return_value = reserve
     payer = Mock()
