@@ -38,10 +38,6 @@ OPENED_BUILDS = {
     GAS_DEPOSITS_0_8: Build(CONTRACT, "4362441f"),
 }
 """The contracts in which a first deposit can be opened."""
-EARLIER_DEPOSIT_WARNING = (
-    "An aggregator still runs an earlier release, so the gas deposit is opened in that release's contract. Run "
-    "`hourglass gas move` once all aggregators have been upgraded."
-)
 
 
 async def choose_deposits(network: NetworkConfig, chain: Chain, sponsor: Address) -> GasDeposits:
@@ -73,13 +69,19 @@ async def check_served(network: NetworkConfig, deposits: GasDeposits, sponsor: A
     """Return the warnings about opening a deposit there. Raises ConfigError if an aggregator would ignore it."""
     if (await deposits.account(sponsor)).has_terms:
         return []
-    warnings = await check_new_deposit(network) if deposits.is_current else [EARLIER_DEPOSIT_WARNING]
+    chain_id = deposits.chain.chain_id
+    earlier_warning = (
+        "An aggregator still runs an earlier release, so the gas deposit is opened in that release's contract. Run "
+        f"`hourglass gas move --chain {chain_id}` once all aggregators have been upgraded."
+    )
+    warnings = await check_new_deposit(network) if deposits.is_current else [earlier_warning]
     # The aggregators may have changed since a first payment. Anyone can pay, so a balance must not choose the contract.
     for address in OPENED_BUILDS.keys() - {deposits.address}:
         if balance := (await replace(deposits, address=address).account(sponsor)).balance:
             warnings.append(
                 f"{sponsor} also has {ETHER.format_amount(balance)} in the `GasDeposits` at {address}, which this "
-                "deposit cannot spend. To use it, run `hourglass gas withdraw`, and deposit it again."
+                f"deposit cannot spend. To use it, run `hourglass gas withdraw --chain {chain_id}`, and deposit "
+                "it again."
             )
     return warnings
 
@@ -138,6 +140,6 @@ async def warn_about_unfunded_relayers(payer: Payer, relayers: Sequence[Address]
     if unfunded := [str(relayer) for relayer in relayers if not await chain.balance_at(relayer, head)]:
         payer.progress.warn(
             f"These relayers have no ether on chain {chain.chain_id}: {', '.join(unfunded)}. An aggregator that "
-            "uses another account there is not paid. List that account too, with `hourglass gas limit` and "
-            "`--relayer aggregators --relayer 0x…`."
+            "uses another account there is not paid. List that account too, with "
+            f"`hourglass gas limit ETHER --relayer aggregators --relayer 0x… --chain {chain.chain_id}`."
         )

@@ -108,7 +108,8 @@ async def cover_target(
             f"{address} cannot have a reserve: expected a covered forwarder, or a covered feed with a trust policy and "
             "positive prices. Omit --reserve."
             if deposits.is_shareable
-            else "An earlier release's contract holds this deposit, and has no such reserve: run `hourglass gas move`."
+            else "An earlier release's contract holds this deposit, and has no such reserve: run "
+            f"`hourglass gas move --chain {payer.chain.chain_id}`."
         )
     await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
     if chosen != current or reserve_wei:

@@ -267,17 +267,19 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         fields["covers"] = "; ".join(fields["covers"]) or "nothing"
         fields["reserves"] = "; ".join(fields["reserves"]) or "none"
     show_record(output, fields)
+    chain_option = f"--chain {chain.chain_id}"
     if (
         earlier_wei := sum(earlier_account.balance for earlier_account in earlier)
     ) or not deposits.is_current:
         print_warning(
             f"An earlier release's contract holds {ETHER.format_amount(earlier_wei)}. `hourglass doctor` names "
-            "what it lacks. Its owner should run `hourglass gas move`."
+            f"what it lacks. Its owner should run `hourglass gas move {chain_option}`."
         )
     if unused_wei:
         print_warning(
             f"This release's contract holds another {ETHER.format_amount(unused_wei)}, as after an interrupted move. "
-            "That ether is not in the balance above, and pays for nothing until `hourglass gas move` has finished."
+            "That ether is not in the balance above, and pays for nothing until "
+            f"`hourglass gas move {chain_option}` has finished."
         )
     if account.per_day:
         for feed, reserve in reserves.items():
@@ -285,13 +287,16 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
                 print_warning(problem)
         if any(0 < account.balance <= reserve.all_reserves for reserve in reserves.values()):
             print_warning(
-                "The whole balance is reserved, so ordinary updates are not paid. Run `hourglass gas deposit`."
+                "The whole balance is reserved, so ordinary updates are not paid. Run "
+                f"`hourglass gas deposit ETHER {chain_option}`."
             )
-    steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
-    if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
+    steps = {"deposit ETHER": account.balance, "limit ETHER": account.per_day, "cover TARGET": len(targets)}
+    if missing := [
+        f"`hourglass gas {command} {chain_option}`" for command, is_done in steps.items() if not is_done
+    ]:
         print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")
     if account.per_day and not account.relayers:
         print_warning(
             "Any account can spend the daily limit on updates that you do not need. To prevent this, run "
-            f"`hourglass gas limit` with `--relayer {AGGREGATORS}`."
+            f"`hourglass gas limit ETHER --relayer {AGGREGATORS} {chain_option}`."
         )

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from functools import partial
@@ -116,8 +117,11 @@ async def test_the_moved_half_of_an_interrupted_move_is_shown(
     shown, notes = await sponsor.gas("show")
     assert shown["balance"] == "0.5 ETH"
     assert "holds another 0.5 ETH" in " ".join(notes.split())
+    chain_option = f"--chain {evm(sponsor.world).chain_id}"
+    advised = re.findall("`hourglass gas ([^`]+)`", " ".join(notes.split()))
+    assert advised == [f"{command} {chain_option}" for command in ("move", "move", "cover TARGET")]
 
-    shown, notes = await sponsor.gas("move")
+    shown, notes = await sponsor.gas("move", *chain_option.split())
     assert shown["balance"] == "1 ETH"
     assert "holds another" not in " ".join(notes.split())
 
