@@ -1,4 +1,4 @@
-"""Counts the locks that leave a balance in one day, which an `AtCostVault` limits to three budgets. Does no I/O.
+"""Adds up the locks that have left a balance in one day, which an `AtCostVault` limits to three budgets. Does no I/O.
 
 A lock counts on the day of its start, until it returns. Two locks therefore add up only if both are held at once and
 their starts can fall on one day.
@@ -7,8 +7,7 @@ their starts can fall on one day.
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from hourglass.workflow.schedules.occurrences import matching_minutes
-from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule
+from hourglass.workflow.schedules.terms import DAY_S
 
 START_DELAY_S = 600
 """The allowance for a late start, without which two starts of a daily schedule could seem to share a day."""
@@ -22,9 +21,9 @@ class Start:
     amount: int
 
 
-def sum_day_locks(starts: Iterable[Start], held_s: int = DAY_S) -> int:
-    """Return the most that one day's starts lock at once, if each lock is held for `held_s` seconds."""
-    window_s = max(1, min(held_s, DAY_S - START_DELAY_S))
+def sum_day_locks(starts: Iterable[Start]) -> int:
+    """Return the most that one day's starts have locked, given the observed starts of running executions."""
+    window_s = DAY_S - START_DELAY_S
     ordered = sorted(starts)
     oldest = 0
     locked = 0
@@ -36,14 +35,3 @@ def sum_day_locks(starts: Iterable[Start], held_s: int = DAY_S) -> int:
             oldest += 1
         most = max(most, locked)
     return most
-
-
-def count_day_locks(schedule: Schedule, duration_s: int) -> int:
-    """Return the most locks that one day's starts of a schedule hold at once, if each execution lasts this long."""
-    if schedule.overlap is not Overlap.START:
-        return 1
-    if schedule.cron is None:
-        times = list(range(0, min(duration_s, DAY_S), schedule.interval_s))
-    else:
-        times = [60 * minute for minute in matching_minutes(schedule.cron)]
-    return max(1, sum_day_locks((Start(time, 1) for time in times), duration_s))

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING, assert_never
 
-from hourglass.chain.fees.day_locks import count_day_locks
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, MAX_BUDGETS_PER_DAY
 from hourglass.chain.transactions.pricing import HIGHEST_REFUNDED_TIP_WEI, LOWEST_REFUNDED_TIP_WEI
 from hourglass.extensions.costs.executions import (
@@ -21,6 +20,7 @@ from hourglass.extensions.costs.executions import (
 )
 from hourglass.workflow.authoring.start_rules import StartRule, list_timings, schedule_kind_of
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.schedules.occurrences import count_peak_starts
 from hourglass.workflow.schedules.runway import SPARE_ACTIONS
 from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, ScheduleKind, occurrences_per_day
 from hourglass.workflow.streams.series import alarm_plan_of, interval_of
@@ -80,7 +80,7 @@ class Load:
     whole_execution: Cost
     """An execution that skips no phase, without its ticks."""
     concurrent: int
-    """The executions that run at once."""
+    """The most executions that run at once."""
     day_locks: int
     """The locks that one day's starts hold at once."""
     locked_fees: int
@@ -109,13 +109,9 @@ class Load:
             busy = sum(min(most, occurrences_per_day(schedule)) for schedule in schedules)
             busy = busy if gaps_s else max(busy, starts)
         duration_s = idle_duration_s(definition)
-        concurrent = sum(
-            max(1, ceil(duration_s * occurrences_per_day(schedule) / DAY_S))
-            if schedule.overlap is Overlap.START
-            else 1
-            for schedule in schedules
-        )
-        day_locks = sum(count_day_locks(schedule, duration_s) for schedule in schedules)
+        concurrent = _count_overlapping(schedules, duration_s)
+        # A lock counts only on the day of its start, but a late start can cross midnight.
+        day_locks = _count_overlapping(schedules, min(duration_s, DAY_S))
         if service.event_schedules or not schedules:
             events = BUSY_DAY_STARTS * max(1, service.event_schedules)
             action = execution
@@ -145,6 +141,14 @@ class Load:
             locked_fees,
             day_fees,
         )
+
+
+def _count_overlapping(schedules: Sequence[Schedule], window_s: int) -> int:
+    """Return the most running executions that the schedules can have started within one window."""
+    return sum(
+        max(1, count_peak_starts(schedule, window_s)) if schedule.overlap is Overlap.START else 1
+        for schedule in schedules
+    )
 
 
 @dataclass(frozen=True, slots=True)

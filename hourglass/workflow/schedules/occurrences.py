@@ -1,11 +1,13 @@
 """Computes when a schedule is due, using the same rules as the `TimedSchedule` contract."""
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import date, timedelta
 from functools import lru_cache
+from itertools import accumulate
 
-from hourglass.workflow.schedules.terms import Cron, Schedule
+from hourglass.workflow.schedules.terms import DAY_S, Cron, Schedule
 
 MINUTE_S = 60
 MINUTES_OF_DAY = 1_440
@@ -13,9 +15,11 @@ MAX_SEARCH_DAYS = 366 * 40
 """The number of days to search for a date that matches a cron expression. Forty years are enough for every date to fall
 on every weekday.
 """
+CALENDAR_CYCLE_DAYS = 28 * 365 + 7
+"""Until 2100, dates fall on the same weekdays every 28 years."""
 FIRST_DAY = date(1970, 1, 1).toordinal()
 CRON_CACHE_SIZE = 64
-"""The number of cron expressions whose matching minutes are cached."""
+"""The number of cron expressions whose matching minutes and days are cached."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +71,50 @@ def last_occurrence(schedule: Schedule, now: int) -> int:
     return next(_occurrences_until(schedule.cron, until // MINUTE_S))
 
 
+def count_peak_starts(schedule: Schedule, window_s: int) -> int:
+    """Return the most occurrences in any period of `window_s` seconds, which includes its start but not its end.
+
+    The schedule's own start, end and number of runs are ignored, so the count is an upper bound for a short schedule.
+    """
+    if schedule.cron is None:
+        return -(-window_s // schedule.interval_s)
+    times = [minute * MINUTE_S for minute in _matching_minutes(schedule.cron)]
+    whole_days, rest_s = divmod(window_s, DAY_S)
+    # A fullest window begins at an occurrence, and ends on one of the two days after its whole days.
+    return max(
+        (
+            matching_days * len(times)
+            - earlier
+            + matches_next * bisect_left(times, time + rest_s)
+            + matches_last * bisect_left(times, time + rest_s - DAY_S)
+            for matching_days, matches_next, matches_last in _find_day_patterns(schedule.cron, whole_days)
+            for earlier, time in enumerate(times)
+        ),
+        default=0,
+    )
+
+
+@lru_cache(CRON_CACHE_SIZE)
+def _find_day_patterns(cron: Cron, length: int) -> frozenset[tuple[int, bool, bool]]:
+    """Return the distinct patterns of the periods of `length` days that begin on a matching day.
+
+    A pattern is the number of matching days in the period, and whether each of the next two days matches.
+    """
+    cycle = _matching_days(cron)
+    matches = cycle * (length // len(cycle) + 3)
+    before = [0, *accumulate(matches)]
+    return frozenset(
+        (before[day + length] - before[day], matches[day + length], matches[day + length + 1])
+        for day, is_match in enumerate(cycle)
+        if is_match
+    )
+
+
+@lru_cache(CRON_CACHE_SIZE)
+def _matching_days(cron: Cron) -> tuple[bool, ...]:
+    return tuple(_matches_day(cron, day) for day in range(CALENDAR_CYCLE_DAYS))
+
+
 def _occurrences_from(cron: Cron, minute: int) -> Iterator[int]:
     """Yield occurrence times in ascending order, starting at `minute` (minutes since the Unix epoch)."""
     first, in_day = divmod(minute, MINUTES_OF_DAY)
@@ -75,7 +123,7 @@ def _occurrences_from(cron: Cron, minute: int) -> Iterator[int]:
             earliest = in_day if day == first else 0
             yield from (
                 _to_timestamp(day, minute_of_day)
-                for minute_of_day in matching_minutes(cron)
+                for minute_of_day in _matching_minutes(cron)
                 if minute_of_day >= earliest
             )
 
@@ -88,7 +136,7 @@ def _occurrences_until(cron: Cron, minute: int) -> Iterator[int]:
             last = in_day if day == first else MINUTES_OF_DAY
             yield from (
                 _to_timestamp(day, minute_of_day)
-                for minute_of_day in reversed(matching_minutes(cron))
+                for minute_of_day in reversed(_matching_minutes(cron))
                 if minute_of_day <= last
             )
 
@@ -107,7 +155,7 @@ def _to_timestamp(day: int, minute: int) -> int:
 
 
 @lru_cache(CRON_CACHE_SIZE)
-def matching_minutes(cron: Cron) -> tuple[int, ...]:
+def _matching_minutes(cron: Cron) -> tuple[int, ...]:
     """Return the minutes of the day that match the cron expression."""
     return tuple(
         hour * 60 + minute

@@ -68,6 +68,10 @@ def test_the_advised_budget_admits_every_stream_and_a_renewal_beside_a_whole_bud
         ("6h", "start", 7 * 3_600, 2),
         ("6h", "start", 3_600, 1),
         ("0 9-11 * * 1", "start", DAY_S, 3),
+        ("0 0,23 * * *", "start", 2 * 3_600, 2),
+        ("23h55m", "start", 2 * DAY_S, 2),
+        ("10m", "start", 2 * DAY_S, 144),
+        ("*/10 * * * *", "start", 2 * DAY_S, 144),
         ("6h", "skip", DAY_S, 1),
     ],
 )
@@ -76,6 +80,27 @@ def test_locks_add_up_only_if_they_overlap_and_their_starts_share_a_day(
 ) -> None:
     (start,) = predict(price_stream(timeout_s, every, overlap)).starts
     assert start.day_locks == day_locks
+
+
+@pytest.mark.parametrize(
+    ("cron", "timeout_s", "running"),
+    [
+        ("0 9-11 * * 1", DAY_S, 3),
+        ("0 9-17 * * 1", DAY_S, 9),
+        ("0 9-17 * * 1-5", 8 * 3_600, 8),
+        ("*/10 9 * * *", 3_600, 6),
+        ("0 0,23 * * 1,2", 2 * 3_600, 2),
+    ],
+)
+def test_the_least_balance_and_the_budgets_let_a_crons_burst_run(
+    cron: str, timeout_s: int, running: int
+) -> None:
+    """The vault rejects a start with `TooManyRunning` unless the budget covers a day of all running executions."""
+    outlook = predict(price_stream(timeout_s, cron, "start"))
+    (start,) = outlook.starts
+    assert outlook.least_balance >= running * start.stream_fees
+    assert outlook.advised_budget >= outlook.least_budget >= running * start.stream_fees
+    assert budget_warnings(outlook, None) == []
 
 
 def test_a_six_day_stream_with_a_short_overlap_needs_a_budget_for_one_lock() -> None:

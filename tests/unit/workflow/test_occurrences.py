@@ -2,6 +2,7 @@
 tests/integration/extensions/schedules/test_schedules_port.py."""
 
 import random
+from bisect import bisect_left
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
@@ -11,10 +12,11 @@ from cronsim import CronSim
 
 from hourglass.workflow.schedules.occurrences import (
     NextOccurrence,
+    count_peak_starts,
     find_due_occurrence,
     next_occurrence_after,
 )
-from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Cron, Schedule, build_schedule
+from hourglass.workflow.schedules.terms import DAY_S, UNLIMITED_RUNS, Cron, Schedule, build_schedule
 
 HOUR = 3_600
 START = 1_700_000_000
@@ -72,3 +74,47 @@ def test_late_occurrences_are_caught_up_within_the_terms(
     assert terms.runs in (0, UNLIMITED_RUNS)
     assert find_due_occurrence(terms, START + since * HOUR, START + int(now * HOUR)) == expected
     assert find_due_occurrence(terms, None, START + int(now * HOUR)) == NextOccurrence(None)
+
+
+def count_by_brute_force(times: list[int], window_s: int) -> int:
+    return max(bisect_left(times, time + window_s) - index for index, time in enumerate(times))
+
+
+def test_the_peak_of_generated_schedules_is_that_of_their_listed_occurrences() -> None:
+    """These schedules repeat every week, so five weeks hold their fullest window of up to three."""
+    draw = random.Random(11)
+    crons = []
+    for _ in range(15):
+        minutes = draw.choice(["0", "59", "5,50", "*/20"])
+        hours = draw.choice(["0,23", field(draw, 0, 23)])
+        crons.append(f"{minutes} {hours} * * {field(draw, 0, 7)}")
+    for when in (*crons, *(draw.randint(HOUR, 3 * DAY_S) for _ in range(10))):
+        schedule = build_schedule(when)
+        times = [START]
+        while times[-1] < START + 35 * DAY_S and (later := next_occurrence_after(schedule, times[-1])):
+            times.append(later)
+        del times[0]
+        gaps_s = [draw.choice(times[1:4]) - times[0] + offset_s for offset_s in (-1, 0, 1)]
+        for window_s in (0, 1, DAY_S, *gaps_s, *draw.sample(range(21 * DAY_S), 5)):
+            assert count_peak_starts(schedule, window_s) == count_by_brute_force(times, window_s), (
+                when,
+                window_s,
+            )
+
+
+@pytest.mark.parametrize(
+    ("cron", "window_s", "peak"),
+    [
+        ("0 0,23 * * 1", 2 * HOUR, 1),
+        ("0 0,23 * * 1,2", 2 * HOUR, 2),
+        ("0 0,23 1,31 1,12 *", 2 * HOUR, 2),
+        ("0 0,23 1,29 2,3 *", 2 * HOUR, 2),
+        ("0 0 13 * 5", DAY_S + 1, 2),
+        ("0 0 L * *", 28 * DAY_S, 1),
+        ("0 0 L * *", 28 * DAY_S + 1, 2),
+        ("0 0 29 2 *", 40 * 365 * DAY_S, 10),
+        ("* * * * *", 30 * DAY_S, 43_200),
+    ],
+)
+def test_the_peak_of_a_cron_covers_every_date(cron: str, window_s: int, peak: int) -> None:
+    assert count_peak_starts(build_schedule(cron), window_s) == peak
