@@ -11,15 +11,14 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.forecasts import read_other_spending
 from hourglass.operations.declared.plan import BalanceTerms, Plan, Step
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import send_terms, send_to_deposits
-from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.next_vault import is_latest_vault
+from hourglass.operations.pay.payer_history import PayerHistory, has_emitted, part_key
 from hourglass.operations.pay.prepared_vault import copy_budget
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import Budget
@@ -28,7 +27,6 @@ from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.account import return_deposit
 from hourglass.operations.schedules.sponsoring import (
     end_sponsorship,
-    has_emitted,
     plan_delivery_grant,
     sponsor,
 )
@@ -56,8 +54,6 @@ class Part:
     balance: int
     unmoved: int = 0
     """The project's share of `limit` that only a replaced vault records. See `with_unmoved_projects`."""
-    recorded_in: Sequence[AtCostVault] = ()
-    """The replaced vaults in which `with_unmoved_projects` has found a record of this project, latest first."""
 
     @classmethod
     async def read(cls, site: DeploymentSite, at: AtCostVault | GasDeposits, names: Iterable[str]) -> "Part":
@@ -76,7 +72,7 @@ class Part:
             deposit = await at.account(owner)
             limit = deposit.per_day
             balance = deposit.balance
-        keys = [keccak(machine + name.encode()) for name in dict.fromkeys(names) if can_record]
+        keys = [part_key(machine, name) for name in dict.fromkeys(names) if can_record]
         own, total = await at.part_of(owner, keys)
         is_misplaced = bool(own and keys[1:]) and (await at.part_of(owner, keys[:1]))[0] != own
         return cls(site, at, label, keys, own, total - own, is_misplaced, limit, balance)
@@ -90,24 +86,10 @@ class Part:
         recorded = self.own + self.others
         if not isinstance(self.contract, AtCostVault) or not 0 < recorded < self.limit:
             return self
-        owner = self.site.target.address
-        rest = self.limit - recorded
-        room = rest
-        unmoved = 0
-        others = 0
-        recorded_in = []
-        for replaced in await self.contract.find_replaced():
-            own, total = await replaced.part_of(owner, self.keys)
-            if own:
-                recorded_in.append(replaced)
-            if not self.own and not unmoved:
-                unmoved = min(own, room)
-            others += min(total - own, room)
-            # An earlier vault's records can explain only what this vault had left unrecorded too.
-            if budget := await replaced.budget(owner):
-                room = max(0, min(room, budget - total))
-        others = self.others + min(rest - unmoved, others)
-        return replace(self, others=others, unmoved=unmoved, recorded_in=tuple(recorded_in))
+        payer = self.site.target
+        history = PayerHistory(self.contract, payer.address)
+        unmoved, others = await history.find_unmoved_parts(self.keys, self.limit - recorded, payer.progress)
+        return replace(self, others=self.others + others, unmoved=unmoved)
 
     @property
     def share(self) -> int:
@@ -172,14 +154,20 @@ class Part:
             limit = self.limit
             reason = ", as before, because another service has no recorded part"
         text = f"Give up the project's part of the {self.label}, which then pays {ETHER.format_amount(limit)} a day"
-        step = Step(self.site.target.chain.chain_id, f"{text}{reason}.", partial(self._clear, limit))
+        step = Step(self.site.target.chain.chain_id, f"{text}{reason}.", partial(self.clear, limit))
         return [step] if self.share else []
 
-    async def _clear(self, limit: int) -> None:
+    async def clear(self, limit: int) -> None:
+        """Remove the project's record, also from the replaced vaults, and set the account's limit."""
         payer = self.site.target
-        # The old records go first, so that a repeated command cannot subtract the share twice.
-        for replaced in reversed(self.recorded_in):
-            await payer.send(replaced.build_set_part_call(self.keys, 0, await replaced.budget(payer.address)))
+        if isinstance(self.contract, AtCostVault):
+            # The old records go first, so that a repeated command cannot subtract the share twice.
+            for replaced in reversed(
+                await PayerHistory(self.contract, payer.address).list_recording(self.keys)
+            ):
+                await payer.send(
+                    replaced.build_set_part_call(self.keys, 0, await replaced.budget(payer.address))
+                )
         await self.write(0, limit)
 
 
@@ -303,37 +291,15 @@ class BalancePlanner:
 
     async def _was_stopped_before_switch(self) -> bool:
         """Return True if the owner had last set a replaced vault's budget to zero, and has allowed none since."""
-        owner = self.payer.address
-        replaced = await self._find_last_budget_choice()
-        if replaced is None or await replaced.budget(owner):
-            return False
-        if any(event["perDay"] for event in await search_events(self.vault, "BudgetSet", [owner])):
-            return False
-        # Closing the last service also leaves no budget, but it clears the parts and the schedules' sponsorships.
-        _, recorded = await replaced.part_of(owner, ())
-        if recorded or not self._has_schedules:
-            return True
-        return any([await replaced.sponsors(owner, schedule) for schedule in self._existing_schedules])
-
-    async def _find_last_budget_choice(self) -> AtCostVault | None:
-        """Return the latest replaced vault in which the owner has set a budget, even one of zero."""
-        owner = self.payer.address
-        for replaced in await self.vault.find_replaced():
-            if await replaced.budget(owner) or await has_emitted(replaced, "BudgetSet", owner):
-                return replaced
-        return None
+        history = PayerHistory(self.vault, self.payer.address)
+        return await history.is_stopped() and (
+            not self._has_schedules or await history.has_open_services(self._existing_schedules)
+        )
 
     async def _has_budget_of_0_8(self, part: Part) -> bool:
         """Return True if the parts exceed a budget that was moved from a vault in which projects did not add up."""
-        if part.own + part.others <= part.limit:
-            return False
-        for replaced in await self.vault.find_replaced():
-            if not replaced.has_overdraft:
-                return True
-            # A vault that only passed the budget on, or that was never used, holds no choice.
-            if await replaced.budget(self.payer.address) not in (0, part.limit):
-                break
-        return False
+        history = PayerHistory(self.vault, self.payer.address)
+        return part.own + part.others > part.limit and await history.is_budget_of_0_8(part.limit)
 
     def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
         """Return the project's part, and the account's budget, which other projects may need and is never lowered."""

@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault_switch import SPONSORED
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.extensions.schedules.contracts.budget import default_event_limit, is_default_event_limit
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.operations.pay.payer_history import PayerHistory, has_emitted
 from hourglass.operations.pay.prepared_vault import copy_allowance, find_prepared_vault
 from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import WorkflowDefinition
@@ -75,22 +77,10 @@ async def plan_delivery_grant(
         vault, "SpenderAllowed", owner, deliveries
     ):
         return None
-    for replaced in await vault.find_replaced():
-        if await replaced.sponsors(owner, deliveries):
-            break
-        allowance = await replaced.allowance(owner, deliveries)
-        if allowance is not None and allowance.per_day:
-            return DeliveryGrant(deliveries, allowance.per_day)
-        if await has_emitted(replaced, "SpenderAllowed", owner, deliveries):
-            return None
-    return DeliveryGrant(deliveries)
-
-
-async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool:
-    """Return True if the vault has ever emitted this event, which tells a limit of zero from none."""
-    first = await vault.chain.start_block()
-    last = (await vault.chain.head()).number
-    return bool([entry async for entry in vault.events(event, first, last, *indexed)])
+    limit = await PayerHistory(vault, owner).find_spender_limit(deliveries)
+    if limit in (None, SPONSORED):
+        return DeliveryGrant(deliveries)
+    return DeliveryGrant(deliveries, limit) if limit else None
 
 
 async def sponsor(

@@ -1,6 +1,7 @@
 """Whatever a payer does while a switch of fee vaults is pending, the switch changes nothing that it pays for."""
 
-from collections.abc import Awaitable, Callable, Sequence
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
 from types import SimpleNamespace
@@ -22,18 +23,19 @@ from hourglass.operations.declared import vault_move
 from hourglass.operations.declared.balance import BalancePlanner, Part
 from hourglass.operations.declared.plan import BalanceTerms, Plan
 from hourglass.operations.feeds.site import DeploymentSite
-from hourglass.operations.pay import prepared_vault
+from hourglass.operations.pay import payer_history, prepared_vault
 from hourglass.operations.pay.credit import allow_spender, deposit_to_balance
+from hourglass.operations.pay.payer_history import PayerHistory
 from hourglass.operations.progress import Progress
 from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.review.exposure import Exposure
-from hourglass.operations.schedules import sponsoring
 from hourglass.operations.schedules.sponsoring import end_sponsorship, plan_delivery_grant, sponsor
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import DAY_S
 
 ETHER = 10**18
+PROJECTS = "first", "second", "third"
 OLD, NEW, OWNER, MACHINE, DELIVERIES, SCHEDULE, LATER_SCHEDULE, THIRD = (
     Address(bytes([n]) * 20) for n in range(1, 9)
 )
@@ -48,6 +50,16 @@ class MemoryVault(AtCostVault):
     limits: dict[Address, int] = field(default_factory=dict)
     parts: dict[bytes, int] = field(default_factory=dict)
     running: list[Lock] = field(default_factory=list)
+    budgets_set: list[int] = field(default_factory=list)
+
+    async def events(self, name: str, _first: int, _last: int, *topics: Any) -> AsyncIterator[dict[str, Any]]:
+        if name == "BudgetSet":
+            for per_day in self.budgets_set:
+                yield {"perDay": per_day}
+            return
+        assert name == "SpenderAllowed"
+        if self.limits.get(topics[1], SPONSORED) != SPONSORED:
+            yield {"perDay": self.limits[topics[1]]}
 
     async def locks(self, *_: object) -> list[Lock]:
         return self.running
@@ -74,9 +86,11 @@ class MemoryVault(AtCostVault):
             match function:
                 case "setBudget":
                     (self.per_day,) = arguments
+                    self.budgets_set.append(self.per_day)
                 case "setPart":
-                    (key,), part, self.per_day = arguments
-                    self.parts[key] = part
+                    keys, part, self.per_day = arguments
+                    self.parts |= dict.fromkeys(keys, 0) | {keys[0]: part}
+                    self.budgets_set.append(self.per_day)
                 case "sponsor":
                     self.limits |= dict.fromkeys(arguments[0], SPONSORED)
                 case "allow":
@@ -131,6 +145,7 @@ class World:
             chain_id=1, state_machine=MACHINE, fees=fees, balance=returning(100 * ETHER)
         )
         chain.start_block = returning(0)
+        chain.head = returning(SimpleNamespace(number=0))
         chain.has_code = returning(True)
         chain.execution = execution
         chain.workflow = workflow
@@ -147,6 +162,7 @@ class World:
         for module, name in product((vault_move, prepared_vault), ("find_successor", "find_next_vault")):
             monkeypatch.setattr(module, name, returning(self.new))
         monkeypatch.setattr(prepared_vault, "search_events", search)
+        monkeypatch.setattr(payer_history, "read_latest_workflow_ids", returning(PROJECTS))
         monkeypatch.setattr(AtCostVault, "current", returning(self.old))
         monkeypatch.setattr(FeeVault, "find_or_raise", returning(self.old))
         self.reset()
@@ -156,6 +172,7 @@ class World:
             vault.balance = vault.per_day = 0
             vault.limits = {}
             vault.parts = {}
+            vault.budgets_set = []
         self.old.balance = ETHER
         self.old.per_day = ETHER // 2
         self.old.limits = {SCHEDULE: SPONSORED, DELIVERIES: SPONSORED}
@@ -170,6 +187,12 @@ class World:
             if has_consent or step.is_routine:
                 await step.apply()
         return plan
+
+    async def read_part(self, vault: MemoryVault, *names: str) -> Part:
+        return await Part.read(DeploymentSite(self.payer, self.payer), vault, names)
+
+    async def read_shared_part(self, vault: MemoryVault, name: str) -> Part:
+        return await (await self.read_part(vault, name)).with_unmoved_projects()
 
     async def set_part(self, per_day: int) -> None:
         await (await Part.read(DeploymentSite(self.payer, self.payer), self.old, ["first"])).top_up(
@@ -407,15 +430,12 @@ async def test_a_new_part_after_the_switch_keeps_the_share_of_projects_that_have
     raised: str,
     limit: int,
 ) -> None:
-    async def read_part(vault: MemoryVault, name: str) -> Part:
-        return await Part.read(DeploymentSite(world.payer, world.payer), vault, [name])
-
     for name, per_day in old_parts.items():
-        await (await read_part(world.old, name)).write(per_day, 6)
-    await (await read_part(world.new, moved)).write(old_parts[moved], 6)
+        await (await world.read_part(world.old, name)).write(per_day, 6)
+    await (await world.read_part(world.new, moved)).write(old_parts[moved], 6)
     monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([OLD, NEW]))
     monkeypatch.setattr(AtCostVault, "at", returning(world.old))
-    await (await (await read_part(world.new, raised)).with_unmoved_projects()).top_up(0, 5)
+    await (await (await world.read_part(world.new, raised)).with_unmoved_projects()).top_up(0, 5)
     assert world.new.per_day == limit
 
 
@@ -423,35 +443,26 @@ async def test_a_new_part_after_the_switch_keeps_the_share_of_projects_that_have
 async def test_closing_after_the_switch_gives_up_a_share_once(
     world: World, monkeypatch: pytest.MonkeyPatch, closed: str, limit: int
 ) -> None:
-    async def read_part(vault: MemoryVault, name: str) -> Part:
-        return await Part.read(DeploymentSite(world.payer, world.payer), vault, [name])
-
     parts = {"first": 1, "second": 2, "third": 3}
     for name, per_day in parts.items():
-        await (await read_part(world.old, name)).write(per_day, 6)
-    await (await read_part(world.new, "first")).write(1, 6)
-    await (await read_part(world.new, "third")).write(3, 6)
+        await (await world.read_part(world.old, name)).write(per_day, 6)
+    await (await world.read_part(world.new, "first")).write(1, 6)
+    await (await world.read_part(world.new, "third")).write(3, 6)
     monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([OLD, NEW]))
     monkeypatch.setattr(AtCostVault, "at", returning(world.old))
     monkeypatch.setattr(FeeVault, "find_or_raise", returning(world.new))
     monkeypatch.setattr(prepared_vault, "find_successor", returning(None))
     for _ in range(2):
-        part = await (await read_part(world.new, closed)).with_unmoved_projects()
+        part = await (await world.read_part(world.new, closed)).with_unmoved_projects()
         for step in await part.give_up([name] for name in parts if name != closed):
             assert step.apply is not None
             await step.apply()
         assert (world.new.per_day, world.old.per_day) == (limit, 6)
-        assert (await read_part(world.old, closed)).own == 0
+        assert (await world.read_part(world.old, closed)).own == 0
 
 
 def complete_switch(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the new vault the current one."""
-
-    async def has_emitted(vault: MemoryVault, event: str, _owner: Address, spender: Address) -> bool:
-        assert event == "SpenderAllowed"
-        return vault.limits.get(spender, SPONSORED) != SPONSORED
-
-    monkeypatch.setattr(sponsoring, "has_emitted", has_emitted)
     monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([OLD, NEW]))
     monkeypatch.setattr(AtCostVault, "at", returning(world.old))
     monkeypatch.setattr(prepared_vault, "find_successor", returning(None))
@@ -496,6 +507,18 @@ def switch_twice(world: World, monkeypatch: pytest.MonkeyPatch) -> MemoryVault:
     return MemoryVault(world.payer.chain, THIRD)
 
 
+async def plan_first_project(world: World, vault: MemoryVault, schedule: Address | None = None) -> Plan:
+    plan = Plan()
+    planner = BalancePlanner(
+        plan, world.payer, vault, Budget(deposit="1 ether", per_day="1 ether"), ["first"]
+    )
+    if schedule is not None:
+        await planner.add_existing("the schedule", schedule, 0, has_ended=False)
+    review: Any = SimpleNamespace(forecast=SimpleNamespace(advised_budget=ETHER))
+    await planner.add_steps(None, review, pays_executions=False)
+    return plan
+
+
 @pytest.mark.parametrize(
     ("old_limit", "new_limit", "limit"),
     [(0, None, None), (7, None, 7), (None, None, SPONSORED), (0, SPONSORED, SPONSORED), (7, 0, None)],
@@ -519,21 +542,11 @@ async def test_deliveries_get_the_owners_latest_choice_after_two_switches(
 async def test_a_stop_lasts_through_two_switches_unless_a_budget_was_set_between_them(
     world: World, monkeypatch: pytest.MonkeyPatch, new_budget: int, paid: int
 ) -> None:
-    async def has_set_budget(vault: MemoryVault, *_: object) -> bool:
-        return vault is world.old or bool(vault.per_day)
-
     third = switch_twice(world, monkeypatch)
-    monkeypatch.setattr(declared_balance, "has_emitted", has_set_budget)
-    monkeypatch.setattr(declared_balance, "search_events", returning([]))
     monkeypatch.setattr(declared_balance, "is_latest_vault", returning(True))
-    world.old.per_day = 0
+    await world.payer.send(world.old.build_set_budget_call(0))
     world.new.per_day = new_budget
-    plan = Plan()
-    planner = BalancePlanner(
-        plan, world.payer, third, Budget(deposit="1 ether", per_day="1 ether"), ["first"]
-    )
-    review: Any = SimpleNamespace(forecast=SimpleNamespace(advised_budget=ETHER))
-    await planner.add_steps(None, review, pays_executions=False)
+    plan = await plan_first_project(world, third)
     assert plan.balance is not None
     assert (plan.balance.balance, plan.balance.limit) == (paid, paid)
 
@@ -546,9 +559,6 @@ async def test_a_stop_lasts_through_two_switches_unless_a_budget_was_set_between
 async def test_a_project_keeps_its_latest_share_through_two_switches(
     world: World, monkeypatch: pytest.MonkeyPatch, new_parts: dict[str, int], share: int, limit: int
 ) -> None:
-    async def read_part(vault: MemoryVault, name: str) -> Part:
-        return await Part.read(DeploymentSite(world.payer, world.payer), vault, [name])
-
     third = switch_twice(world, monkeypatch)
     for vault, parts in (
         (world.old, {"first": 2, "second": 4}),
@@ -556,9 +566,9 @@ async def test_a_project_keeps_its_latest_share_through_two_switches(
         (third, {"first": 2}),
     ):
         for name, per_day in parts.items():
-            await (await read_part(vault, name)).write(per_day, 6)
-    assert (await (await read_part(third, "second")).with_unmoved_projects()).share == share
-    await (await (await read_part(third, "first")).with_unmoved_projects()).top_up(0, 5)
+            await (await world.read_part(vault, name)).write(per_day, 6)
+    assert (await (await world.read_part(third, "second")).with_unmoved_projects()).share == share
+    await (await (await world.read_part(third, "first")).with_unmoved_projects()).top_up(0, 5)
     assert third.per_day == limit
 
 
@@ -572,13 +582,143 @@ async def test_raising_a_budget_of_0_8_stays_optional_until_another_vault_has_ch
     world.new.per_day = new_budget
     for name in ("first", "second"):
         await (await Part.read(DeploymentSite(world.payer, world.payer), third, [name])).write(ETHER, ETHER)
-    plan = Plan()
-    planner = BalancePlanner(
-        plan, world.payer, third, Budget(deposit="1 ether", per_day="1 ether"), ["first"]
-    )
-    review: Any = SimpleNamespace(forecast=SimpleNamespace(advised_budget=ETHER))
-    await planner.add_steps(None, review, pays_executions=False)
+    plan = await plan_first_project(world, third)
     assert [step.is_optional for step in plan.steps] == [is_optional]
+
+
+async def test_an_account_that_never_used_the_vault_of_0_8_has_no_budget_from_it(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    third = switch_twice(world, monkeypatch)
+    monkeypatch.setattr(declared_balance, "is_latest_vault", returning(True))
+    world.old.has_overdraft = False
+    world.old.per_day = 0
+    world.new.per_day = ETHER
+    for name in ("first", "second"):
+        await (await world.read_part(third, name)).write(ETHER, ETHER)
+    plan = await plan_first_project(world, third)
+    assert [step.is_optional for step in plan.steps] == [False]
+
+
+async def test_a_stop_that_was_repeated_between_two_switches_stays_a_stop(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    third = switch_twice(world, monkeypatch)
+    monkeypatch.setattr(declared_balance, "is_latest_vault", returning(True))
+    await (await world.read_part(world.old, "first")).write(ETHER, 0)
+    await (await world.read_part(world.new, "first")).top_up(0, 0)
+    plan = await plan_first_project(world, third, SCHEDULE)
+    assert plan.balance is not None
+    assert (plan.balance.balance, plan.balance.limit) == (0, 0)
+
+
+async def test_projects_that_were_all_closed_between_two_switches_claim_no_share(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    third = switch_twice(world, monkeypatch)
+    await (await world.read_part(world.old, "second")).write(4, 4)
+    await (await world.read_part(world.new, "second")).write(4, 4)
+    await (await world.read_part(world.new, "second")).write(0, 0)
+    # The only project has a part of 2, and its owner has raised the budget by hand.
+    await (await world.read_part(third, "first")).write(2, 6)
+    await (await world.read_shared_part(third, "first")).top_up(0, 1)
+    assert third.per_day == 1
+
+
+@pytest.mark.parametrize(("latest", "limit"), [("second", 5), ("third", 9)], ids=["moved", "new"])
+async def test_each_other_project_counts_once_after_two_switches(
+    world: World, monkeypatch: pytest.MonkeyPatch, latest: str, limit: int
+) -> None:
+    """Both cases have the same totals in every vault."""
+    third = switch_twice(world, monkeypatch)
+    for vault, other in ((world.old, "second"), (world.new, "second"), (third, latest)):
+        await (await world.read_part(vault, "first")).write(2, 20)
+        await (await world.read_part(vault, other)).write(4, 20)
+    await (await world.read_shared_part(third, "first")).top_up(0, 1)
+    assert third.per_day == limit
+
+
+@dataclass(slots=True)
+class Choices:
+    """What an account has chosen, as if there had only ever been one vault."""
+
+    shares: dict[str, int] = field(default_factory=dict)
+    spare: int = 0
+    """The budget that the owner has added by hand."""
+    is_stopped: bool = False
+    deliveries: int | None = None
+
+    @property
+    def budget(self) -> int:
+        return sum(self.shares.values()) + self.spare
+
+
+async def make_choice(world: World, vault: MemoryVault, choices: Choices, draw: random.Random) -> None:
+    """Apply a random command to the vault and to the model."""
+    command = draw.choice(["publish", "publish", "raise", "set part", "close", "stop", "allow"])
+    name = draw.choice(PROJECTS)
+    is_open = bool(vault.per_day) and name in choices.shares
+    if command == "publish":
+        share = choices.shares.setdefault(name, draw.randint(1, 9))
+        choices.is_stopped = False
+        await (await world.read_part(vault, name)).write(share, choices.budget)
+    elif command == "raise" and vault.per_day:
+        choices.spare += draw.randint(1, 20)
+        await world.payer.send(vault.build_set_budget_call(choices.budget))
+    elif command == "set part" and is_open:
+        choices.shares[name] = draw.randint(1, 9)
+        choices.spare = 0
+        await (await world.read_shared_part(vault, name)).top_up(0, choices.shares[name])
+    elif command == "close" and is_open:
+        del choices.shares[name]
+        await close_project(world, vault, choices, name)
+    elif command == "stop":
+        choices.is_stopped = bool(choices.shares)
+        await (await world.read_part(vault, name)).top_up(0, 0)
+    elif command == "allow":
+        choices.deliveries = vault.limits[DELIVERIES] = draw.choice([0, 7, SPONSORED])
+
+
+async def close_project(world: World, vault: MemoryVault, choices: Choices, name: str) -> None:
+    if not choices.shares:
+        choices.spare = 0
+        await (await world.read_part(vault, *PROJECTS)).clear(0)
+        return
+    (step,) = await (await world.read_shared_part(vault, name)).give_up([other] for other in choices.shares)
+    assert step.apply is not None
+    await step.apply()
+    # Shares carry over only into a vault that records a part, so a remaining project is published.
+    other, share = next(iter(choices.shares.items()))
+    await (await world.read_part(vault, other)).write(share, vault.per_day)
+
+
+async def test_generated_histories_over_three_vaults_keep_the_latest_choices(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    switch_twice(world, monkeypatch)
+    for seed in range(300):
+        draw = random.Random(seed)
+        choices = Choices()
+        world.old, world.new, third = (
+            MemoryVault(world.payer.chain, address) for address in (OLD, NEW, THIRD)
+        )
+        numbered = []
+        for vault in (world.old, world.new, third):
+            numbered.append(vault.address)
+            monkeypatch.setattr(at_cost, "read_numbered_vaults", returning([*numbered]))
+            history = PayerHistory(vault, OWNER)
+            is_stopped = await history.is_stopped() and await history.has_open_services([])
+            assert is_stopped == choices.is_stopped, seed
+            assert await history.find_spender_limit(DELIVERIES) == choices.deliveries, seed
+            for _ in range(draw.choice([0, 1, 4, 10])):
+                await make_choice(world, vault, choices, draw)
+                if not vault.per_day:
+                    continue
+                assert vault.per_day == choices.budget, seed
+                for name in PROJECTS:
+                    part = await world.read_shared_part(vault, name)
+                    share = choices.shares.get(name, 0)
+                    assert (part.share, part.others) == (share, sum(choices.shares.values()) - share), seed
 
 
 async def test_a_plan_names_the_carried_limit_and_needs_no_new_consent_once_it_is_set(
