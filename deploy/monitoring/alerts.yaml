@@ -363,7 +363,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} is low."
-          description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`."
+          description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`. On a destination chain, add `--chain`."
 
       - alert: HourglassFeedReserveLow
         expr: >-
@@ -372,7 +372,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The gas deposit of {{ $labels.creator }} could not pay for a halt of {{ $value }} feeds on chain {{ $labels.chain }} during a gas spike."
-          description: "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator sets one with `hourglass gas cover FEED --reserve ETHER`."
+          description: "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator sets one with `hourglass gas cover FEED --reserve ETHER`. On a destination chain, both need `--chain`."
 
       - alert: HourglassHaltUnaffordable
         expr: >-

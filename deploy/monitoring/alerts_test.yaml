@@ -341,7 +341,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, chain: "1", creator: "0xc0"}
             exp_annotations:
               summary: "The gas deposit of 0xc0 could not pay for a halt of 1 feeds on chain 1 during a gas spike."
-              description: "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator sets one with `hourglass gas cover FEED --reserve ETHER`."
+              description: "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator sets one with `hourglass gas cover FEED --reserve ETHER`. On a destination chain, both need `--chain`."
       - eval_time: 12m
         alertname: HourglassHaltUnaffordable
         exp_alerts:
@@ -364,7 +364,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, chain: "8453", creator: "0xc0"}
             exp_annotations:
               summary: "The gas deposit of 0xc0 on chain 8453 is low."
-              description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`."
+              description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`. On a destination chain, add `--chain`."
       - {eval_time: 25m, alertname: HourglassGasDepositLow, exp_alerts: []}
 
   - name: a gas deposit above its daily limit runs out within three days
@@ -382,7 +382,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, chain: "8453", creator: "0xc0"}
             exp_annotations:
               summary: "The gas deposit of 0xc0 on chain 8453 is low."
-              description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`."
+              description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`. On a destination chain, add `--chain`."
       - {eval_time: 25m, alertname: HourglassGasDepositLow, exp_alerts: []}
 
   - name: an event is given up

@@ -123,12 +123,12 @@ async def add_aggregators(deposits: GasDeposits, source: EvmChain, relayers: Rel
     return Relayers(tuple(dict.fromkeys((*relayers.listed, *aggregators))), relayers.machine)
 
 
-def check_relayers(relayers: Relayers) -> Relayers:
+def check_relayers(relayers: Relayers, chain_id: int) -> Relayers:
     """Return the relayers. Raises ConfigError if a deposit cannot list that many."""
     if len(relayers.listed) > MAX_RELAYERS:
         raise invalid_config_error(
             f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers.listed)}: choose them with "
-            "`hourglass gas limit --relayer`."
+            f"`hourglass gas limit --chain {chain_id} --relayer`."
         )
     return relayers
 

@@ -71,7 +71,9 @@ async def set_gas_terms(
         pays_aggregators = not before.max_gas_price
     if pays_aggregators:
         relayers = await add_aggregators(deposits, await connect_source(), relayers)
-    await send_terms(payer, deposits.address, per_day_wei, price_wei, check_relayers(relayers))
+    await send_terms(
+        payer, deposits.address, per_day_wei, price_wei, check_relayers(relayers, payer.chain.chain_id)
+    )
     return relayers
 
 

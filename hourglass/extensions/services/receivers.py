@@ -28,7 +28,7 @@ from hourglass.extensions.delivery.contracts.forwarder import (
     name_earlier_build,
 )
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
-from hourglass.extensions.delivery.contracts.reimbursement import RAISE_MAX_GAS, Offer, Reimbursements
+from hourglass.extensions.delivery.contracts.reimbursement import Offer, Reimbursements, advise_higher_max_gas
 from hourglass.extensions.delivery.contracts.stream_feed import read_stored_non_signers
 from hourglass.extensions.delivery.contracts.target_access import rejects_sender
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
@@ -65,7 +65,7 @@ EVENT_PAYLOAD = b"an event"
 def _refusal_of(offer: Offer, least_gas: int) -> str:
     if offer.is_covered and not offer.refusal and (gas := min(offer.max_gas, offer.max_call_gas)) < least_gas:
         text = f"An action needs about {least_gas:,} gas, but the deposit now pays an aggregator for at most {gas:,}."
-        return f"{text} {RAISE_MAX_GAS}" if offer.max_call_gas < least_gas else text
+        return f"{text} {advise_higher_max_gas(offer.chain_id)}" if offer.max_call_gas < least_gas else text
     return offer.refusal if offer.is_covered else ""
 
 

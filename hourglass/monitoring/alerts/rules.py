@@ -481,7 +481,7 @@ RULES = (
         AlertSeverity.WARNING,
         "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} is low.",
         "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with "
-        "`hourglass gas deposit`.",
+        "`hourglass gas deposit`. On a destination chain, add `--chain`.",
     ),
     Rule(
         "HourglassFeedReserveLow",
@@ -491,7 +491,7 @@ RULES = (
         "The gas deposit of {{ $labels.creator }} could not pay for a halt of {{ $value }} feeds on chain "
         "{{ $labels.chain }} during a gas spike.",
         "After a crash, readers could get the old price. `hourglass gas show` lists the reserves, and the creator "
-        "sets one with `hourglass gas cover FEED --reserve ETHER`.",
+        "sets one with `hourglass gas cover FEED --reserve ETHER`. On a destination chain, both need `--chain`.",
     ),
     Rule(
         "HourglassHaltUnaffordable",

@@ -375,7 +375,7 @@ class _GasPlanner:
         """Return relayers that include the network's aggregators, unless the deposit pays any account."""
         source = self.site.source.chain
         if not self.account.has_terms:
-            return check_relayers(await add_aggregators(self.deposits, source, Relayers()))
+            return check_relayers(await add_aggregators(self.deposits, source, Relayers()), self._chain_id)
         if former == Relayers():
             return former
         aggregators = await source.aggregators()

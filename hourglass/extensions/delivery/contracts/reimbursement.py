@@ -21,7 +21,6 @@ FORWARDING_PERCENT = 50
 """A further allowance, as a share of the call's gas. The contract reads every key of a keyed update, which takes half
 as much gas again in release 0.6.0's build.
 """
-RAISE_MAX_GAS = "The deposit's owner can raise its cap for one call with `hourglass gas cover --max-gas`."
 VALUE_GRACE_S = 30
 """`GasDeposits.VALUE_GRACE`: a paid value may be signed this many seconds before the deposit's interval ends."""
 
@@ -148,18 +147,27 @@ class GasReservations:
             self._gas -= reserved
 
 
+def advise_higher_max_gas(chain_id: int) -> str:
+    """Return the remedy for a call that needs more gas than a deposit pays for."""
+    return (
+        "The deposit's owner can raise its cap for one call with "
+        f"`hourglass gas cover --max-gas GAS --chain {chain_id}`."
+    )
+
+
 def _covered_gas(wei: int, price: int) -> int:
     return wei * 100 // (max(price, 1) * (100 + COST_MARGIN_PERCENT))
 
 
 def evaluate_terms(
-    account: GasAccount, target: GasTarget, relayer: Address, quote: FeeQuote, now: int
+    account: GasAccount, target: GasTarget, relayer: Address, quote: FeeQuote, now: int, chain_id: int
 ) -> Offer:
     """Apply the contract's rules to the next call. A simulation cannot do that, because it has no gas price."""
     price = reimbursable_price(quote)
     if account.relayers and relayer not in account.relayers:
         return Offer(
-            f"The gas deposit does not pay the relayer {relayer}. Its owner can list it with `hourglass gas limit`."
+            f"The gas deposit does not pay the relayer {relayer}. Its owner can list it with "
+            f"`hourglass gas limit --chain {chain_id}`."
         )
     if not account.available:
         return Offer("The gas deposit is empty apart from its reserves, or its daily limit is reached.")
@@ -200,7 +208,9 @@ class Reimbursements:
             terms = Offer("This relayer has spent its half of the gas deposit's daily limit.")
         else:
             account = replace(account, available=available)
-            terms = evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp)
+            terms = evaluate_terms(
+                account, settings, self.relayer, quote, deposits.block.timestamp, self.chain.chain_id
+            )
         return replace(
             terms,
             max_call_gas=settings.max_gas,
@@ -222,7 +232,9 @@ class Reimbursements:
         try:
             gas = await self.chain.estimate_gas(call, self.relayer)
         except RevertedError as error:
-            remedy = f". {RAISE_MAX_GAS}" if "GasAboveCap" in error.detail else ""
+            remedy = (
+                f". {advise_higher_max_gas(self.chain.chain_id)}" if "GasAboveCap" in error.detail else ""
+            )
             return f"The gas deposit rejects the call: {error.detail}{remedy}"
         if gas > offer.max_gas:
             return (

@@ -182,6 +182,5 @@ def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
                 f"The gas deposit of {format_ether(funds.wei)} on chain {funds.chain_id} lasts until about "
                 f"{format_time(funds.lasts_until or facts.now)}."
             )
-            yield build_problem(
-                AT_RISK, Reason.FEED_UNPAID, detail, "Add ether with `hourglass gas deposit`."
-            )
+            remedy = f"Add ether with `hourglass gas deposit ETHER --chain {funds.chain_id}`."
+            yield build_problem(AT_RISK, Reason.FEED_UNPAID, detail, remedy)

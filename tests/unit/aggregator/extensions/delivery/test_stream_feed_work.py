@@ -420,6 +420,7 @@ def test_losing_a_race_for_the_deposit_delays_the_next_update_only_briefly() -> 
     ("changes", "words"),
     [
         ({"relayers": (CREATOR,)}, "the relayer"),
+        ({"relayers": (CREATOR,)}, "`hourglass gas limit --chain 8453`"),
         ({"available": 0}, "is empty"),
         ({"max_gas_price": 10}, "cap of"),
     ],
@@ -427,7 +428,7 @@ def test_losing_a_race_for_the_deposit_delays_the_next_update_only_briefly() -> 
 def test_each_term_of_a_deposit_can_reject_a_call(changes: Any, words: str) -> None:
     account, rest = (
         GasAccount(1_375, 1_375, 1_375, 11),
-        (GasTarget(9, 60, 100), STRANGER, FeeQuote(10, 1), 150),
+        (GasTarget(9, 60, 100), STRANGER, FeeQuote(10, 1), 150, 8453),
     )
     assert evaluate_terms(account, *rest) == Offer("", wait_s=10, max_gas=100, max_call_gas=9)
     assert words in evaluate_terms(replace(account, **changes), *rest).refusal
