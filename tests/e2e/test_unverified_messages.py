@@ -29,6 +29,7 @@ from hourglass.workflow.authoring.triggers import chain_event
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import PHASE_COMPLETED_TOPIC, StartingEvent, origin_topics
 from messages.subjects import RESPONSES
 from messages.types import Refusal
@@ -123,7 +124,7 @@ async def test_forged_requests_get_no_fake_event_signed_and_block_no_phase():
                 at.schedules.address, at.creator.account.address, "moved", awaited, limits, ETHER
             )
         )
-        (schedule,) = await at.schedules.list_served_schedules(for_events=True)
+        (schedule,) = await at.schedules.list_served_schedules(ScheduleKind.EVENT)
         invented = StartingEvent(token, b"\5" * 32, 0, (keccak(b"Moved(uint256)"),), bytes(32))
         started = await at.start_for(schedule.awaits.address, invented)
         requests = [await request_for(at.chain, started, certified) for certified in (None, ())]
@@ -145,7 +146,7 @@ async def test_after_trigger_does_not_give_third_party_execution_the_creators_au
         oracle = await at.register("oracle")
         for name in ("desk", "ledger"):
             await start_declared_schedules(at.config, load_workflow(f"{FILE}:{name}"), "1")
-        desks_schedule = (await at.schedules.list_served_schedules(for_events=True))[0].awaits.address
+        desks_schedule = (await at.schedules.list_served_schedules(ScheduleKind.EVENT))[0].awaits.address
         await at.creator.send(ExecuteWorkflow(oracle, b"ETH/USD"))
         assert await at.results(3) == [500_100] * 3
 

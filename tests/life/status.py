@@ -30,6 +30,7 @@ from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.streams.series import interval_of
 from life import money, oracle
 from life.author import ACCOUNT
@@ -117,11 +118,7 @@ class Status:
         return 3 * running > 2 * len(members) and any(each.is_online for each in world.aggregators)
 
     async def _list_schedules(self):
-        return [
-            each
-            for for_events in (False, True)
-            for each in await self._schedules.list_served_schedules(for_events)
-        ]
+        return [each for kind in ScheduleKind for each in await self._schedules.list_served_schedules(kind)]
 
     async def _read_progress(self, executions):
         return [await each.node.report.progress(executions) for each in self.world.aggregators if each.node]

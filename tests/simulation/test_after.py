@@ -22,6 +22,7 @@ from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import (
     PHASE_COMPLETED_TOPIC,
     AwaitedResult,
@@ -130,7 +131,7 @@ async def guarded_desk() -> AsyncIterator[tuple[MemoryNetwork, Any]]:
                 SCHEDULES, creator, "desk", event, SpendingLimits(2**63, 2**63), 2**63
             )
         )
-        (schedule,) = await schedules.list_served_schedules(for_events=True)
+        (schedule,) = await schedules.list_served_schedules(ScheduleKind.EVENT)
 
         async def start(call: Any) -> ExecutionId:
             events = (logged.event for logged in (await sender.send(call)).events)

@@ -38,6 +38,7 @@ from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.encoding import abi
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import UpstreamTrust
 
 ETHER = 10**18
@@ -258,7 +259,7 @@ def test_overview_page_matches_the_verdict_and_text_of_the_status_command() -> N
             return [await run.node.report.progress(executions)]
 
         sources = await open_memory_sources(
-            chain, partial(MemorySchedules(chain).list_served_schedules, False), read_progress
+            chain, partial(MemorySchedules(chain).list_served_schedules, ScheduleKind.TIMED), read_progress
         )
         async with visit_console(run.node) as visitor:
             page = (await visitor.crawl())["/console/"]

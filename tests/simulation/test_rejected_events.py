@@ -20,6 +20,7 @@ from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import MAX_DATA_BYTES, decode_event_payload
 
 COVER, ETHER = Address(b"\x11" * 20), 10**18
@@ -66,7 +67,7 @@ async def read_health(run: Run):
         return [await run.node.report.progress(executions)]
 
     async def list_schedules():
-        return await MemorySchedules(chain).list_served_schedules(for_events=True)
+        return await MemorySchedules(chain).list_served_schedules(ScheduleKind.EVENT)
 
     reader = ServiceReader(await open_memory_sources(chain, list_schedules, read_progress))
     return await reader.read_health(run.network.admin.address, DeclaredService("claims"))

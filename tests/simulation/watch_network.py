@@ -18,6 +18,7 @@ from hourglass.extensions.services.reader import ServiceReader
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.ledger import GENESIS_TIME
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 
 def simulate_watch(
@@ -74,7 +75,7 @@ async def read_verdict(run: Run, name: str = "keeper") -> tuple[str, ...]:
 
     async def list_schedules():
         served = MemorySchedules(chain).list_served_schedules
-        return (*await served(for_events=False), *await served(for_events=True))
+        return (*await served(ScheduleKind.TIMED), *await served(ScheduleKind.EVENT))
 
     sources = await open_memory_sources(chain, list_schedules, read_progress)
     reader = ServiceReader(replace(sources, read_presence=read_presence))

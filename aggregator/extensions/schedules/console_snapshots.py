@@ -1,12 +1,14 @@
 """Takes the snapshots of the start job's schedules that the console displays."""
 
 from dataclasses import dataclass, replace
+from typing import assert_never
 
 from aggregator.extensions.schedules.jobs.due_starts import DueStart
 from aggregator.extensions.schedules.jobs.starts import StartWork
 from hourglass.extensions.schedules.contracts.listing import rank_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import PossibleStart
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,13 +37,19 @@ def take_snapshots(job: StartWork) -> tuple[ScheduleSnapshot, ...]:
         stands = overview if skip is None else replace(overview, next_at=skip.next_at)
         error = "" if first is None else job.start_error(first)
         start_snapshots.append(
-            ScheduleSnapshot(stands, error, None if first is None else _to_possible_start(job, first))
+            ScheduleSnapshot(
+                stands, error, None if first is None else _to_possible_start(job, first, overview.kind)
+            )
         )
     return tuple(start_snapshots)
 
 
-def _to_possible_start(job: StartWork, start: DueStart) -> PossibleStart:
-    if start.occurrence.event is None:
-        return PossibleStart(start.occurrence.at)
-    now = 0 if job.head is None else job.head.timestamp
-    return PossibleStart(now - int(job.now - start.progress.since), start.occurrence.at)
+def _to_possible_start(job: StartWork, start: DueStart, kind: ScheduleKind) -> PossibleStart:
+    match kind:
+        case ScheduleKind.TIMED:
+            return PossibleStart(start.occurrence.at)
+        case ScheduleKind.EVENT:
+            now = 0 if job.head is None else job.head.timestamp
+            return PossibleStart(now - int(job.now - start.progress.since), start.occurrence.at)
+        case _:
+            assert_never(kind)

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Annotated, Any
+from typing import Annotated, Any, assert_never
 
 import typer
 
@@ -26,7 +26,7 @@ from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, ScheduleView
 from hourglass.extensions.schedules.contracts.forecasts import refine_forecasts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
@@ -67,7 +67,7 @@ from hourglass.operations.schedules.sponsoring import (
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import build_schedule
+from hourglass.workflow.schedules.terms import ScheduleKind, build_schedule
 
 app = typer.Typer()
 
@@ -268,7 +268,7 @@ async def list_(
     """
     schedules = await require_schedules(await context.chain(), context.network.chain)
     owner = context.account.address if context.has_account else None
-    overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    overviews = await schedules.list_all_overviews()
     own = [overview for overview in overviews if owner in (None, overview.owner)]
     shown_schedules = await refine_forecasts(
         schedules, overviews if all else [overview for overview in own if schedule_state(overview) != "ended"]
@@ -314,9 +314,14 @@ async def show_(context: AccountContext, address: ScheduleAddress) -> None:
     report = await await_with_progress(
         "Querying the chain", diagnose_schedule(schedules, parse_address_argument(address), deliveries)
     )
-    timed = None
-    if not report.stands.is_for_events:
-        timed = await schedules.view(report.stands.schedule, SHOWN_OCCURRENCES)
+    timed: ScheduleView | None
+    match report.stands.kind:
+        case ScheduleKind.TIMED:
+            timed = await schedules.view(report.stands.schedule, SHOWN_OCCURRENCES)
+        case ScheduleKind.EVENT:
+            timed = None
+        case _:
+            assert_never(report.stands.kind)
     leftovers = await find_ended_leftovers(context, [report.stands])
     coming = describe_leftovers(Leftovers(locks=leftovers.get(report.stands.schedule, Leftovers()).locks))
     context.show_record(schedule_details(report, timed) | ({"refunds to come": coming} if coming else {}))
@@ -471,7 +476,7 @@ def _renewal_row(account: RenewalAccount) -> dict[str, Any]:
 
 async def find_only_creator(schedules: EvmSchedules, workflow: str | None) -> Address:
     """Return the only creator that has a schedule, of this workflow if one is named. Raises ConfigError."""
-    overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    overviews = await schedules.list_all_overviews()
     creators = dict.fromkeys(
         overview.creator
         for overview in overviews

@@ -63,7 +63,7 @@ from hourglass.testing.memory_settings import agent_settings, aggregator_setting
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind
 
 T = TypeVar("T")
 
@@ -275,7 +275,7 @@ class VirtualNodes:
     async def _count_forecast_requests(self) -> int:
         endpoint = self.connect()
         schedules = EvmSchedules(replace(self.chain, rpc=endpoint), Address.parse(self.settings["schedules"]))
-        overview, *_ = await schedules.list_served_schedules(for_events=False)
+        overview, *_ = await schedules.list_served_schedules(ScheduleKind.TIMED)
         await schedules.read_funding(overview)  # A running node has cached the definition already.
         before = endpoint.requests
         await schedules.read_funding(overview)

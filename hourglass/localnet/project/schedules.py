@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence, Set
 from pathlib import Path
+from typing import assert_never
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
@@ -16,6 +17,7 @@ from hourglass.operations.schedules.creating import CreatedSchedule, ScheduleCre
 from hourglass.operations.schedules.limit_options import parse_limits, parse_sponsored_limits
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 
 async def start_schedules(
@@ -57,5 +59,11 @@ async def restart_workflow_streams(payer: Payer, name: str, schedules: Set[Addre
     started = {stream.start.initiator for stream in running if stream.version.version == latest.version}
     account = await open_schedule_account(payer)
     for schedule in schedules - started:
-        if not (await account.schedules.get_overview(schedule)).is_for_events:
-            await account.send_owner_call(schedule, "startNow")
+        overview = await account.schedules.get_overview(schedule)
+        match overview.kind:
+            case ScheduleKind.TIMED:
+                await account.send_owner_call(schedule, "startNow")
+            case ScheduleKind.EVENT:
+                pass  # Only an event starts its executions.
+            case _:
+                assert_never(overview.kind)

@@ -10,6 +10,7 @@ If another account must list the successor in a policy, all this waits for that,
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import assert_never
 
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.common.terminal_text import Line, WarningLine
@@ -37,9 +38,11 @@ from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.limit_options import parse_sponsored_limits
+from hourglass.workflow.authoring.start_rules import schedule_kind_of
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.watching import starts_by_watching
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 
 @dataclass(slots=True)
@@ -241,34 +244,50 @@ class ReplacementPlanner:
 
     async def _plan_transition(self, old: OldSchedule, rule: TriggerRule) -> None:
         """Plan the starts that would otherwise fall between a schedule and its successor."""
+        kind = schedule_kind_of(rule.start)
+        match kind:
+            case ScheduleKind.TIMED:
+                await self._plan_stream_start(old, rule)
+            case ScheduleKind.EVENT:
+                self._plan_pending_events(old.overview, rule)
+            case _:
+                assert_never(kind)
+
+    def _plan_pending_events(self, overview: ScheduleOverview, rule: TriggerRule) -> None:
+        """Plan the starts of the old schedule's events that precede its successor."""
+        awaits = overview.awaits
+        if awaits is None or not overview.is_active:
+            return
+        if is_for_safe():
+            self.plan.warn(
+                f"An event of schedule {overview.schedule} that has no execution when the Safe executes the "
+                "batch gets none. Execute the batch while no event is waiting."
+            )
+            return
         account = self.account
-        overview = old.overview
 
         async def start_events() -> None:
-            successor = await account.schedules.get_overview(await find_successor(self.account, rule))
-            assert overview.awaits is not None
+            successor = await account.schedules.get_overview(await find_successor(account, rule))
             assert successor.awaits is not None
-            await start_pending_events(account, overview.awaits, successor.awaits)
+            await start_pending_events(account, awaits, successor.awaits)
+
+        text = (
+            f"Start up to {MAX_STARTS} events of the schedule {overview.schedule} that precede its successor, "
+            "match the new trigger and have no execution."
+        )
+        self.plan.steps.append(Step(self._chain_id, text, start_events))
+
+    async def _plan_stream_start(self, old: OldSchedule, rule: TriggerRule) -> None:
+        """Plan the start of a timer's stream, if none would run until the timer's next occurrence."""
+        if rule.timing is None or self.starts_streams or not await self._loses_stream(old, rule):
+            return
 
         async def start_stream() -> None:
-            await account.send_owner_call(await find_successor(self.account, rule), "startNow")
+            await self.account.send_owner_call(await find_successor(self.account, rule), "startNow")
 
-        if old.timing is None and rule.timing is None and overview.is_active:
-            if is_for_safe():
-                self.plan.warn(
-                    f"An event of schedule {overview.schedule} that has no execution when the Safe executes the "
-                    "batch gets none. Execute the batch while no event is waiting."
-                )
-            else:
-                text = (
-                    f"Start up to {MAX_STARTS} events of the schedule {overview.schedule} that precede its successor, "
-                    "match the new trigger and have no execution."
-                )
-                self.plan.steps.append(Step(self._chain_id, text, start_events))
-        elif rule.timing is not None and not self.starts_streams and await self._loses_stream(old, rule):
-            payload = describe_payload(rule.timing.payload)
-            text = f"Start the stream of {rule.workflow} with {payload}, once, through its new schedule."
-            self.plan.steps.append(Step(self._chain_id, text, start_stream))
+        payload = describe_payload(rule.timing.payload)
+        text = f"Start the stream of {rule.workflow} with {payload}, once, through its new schedule."
+        self.plan.steps.append(Step(self._chain_id, text, start_stream))
 
     async def _loses_stream(self, old: OldSchedule, rule: TriggerRule) -> bool:
         """Return True if the old schedule's stream is cancelled, and no other would run until the next occurrence."""

@@ -181,7 +181,7 @@ def inherit(old: ScheduleOverview, history: ScheduleHistory, timing: Schedule | 
     )
     # A paused successor is created without runs, so the first number is the one that the code declared.
     declared_runs = next((setting.runs for setting in settings if setting.runs), None)
-    keeps_runs = timing is not None and not old.is_for_events and timing.runs == declared_runs
+    keeps_runs = timing is not None and old.is_timed and timing.runs == declared_runs
     inherited = Inheritance(
         old.schedule,
         "is paused" if old.is_paused else "",

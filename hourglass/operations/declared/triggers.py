@@ -18,7 +18,7 @@ from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import Schedule
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind
 from hourglass.workflow.starting_event import AwaitedResult
 
 
@@ -273,14 +273,19 @@ def _describe_timing(timing: Schedule) -> str:
 
 async def _read_old(account: ScheduleAccount, overview: ScheduleOverview) -> OldSchedule:
     overview = await account.schedules.add_trigger_names(overview)
-    timing = None
-    if overview.awaits is None:
-        timing = await account.schedules.timing(overview.schedule)
-        when = exact_duration(timing.interval_s) if timing.interval_s else timing.when
-        label = _describe_timing(replace(timing, when=when))
-    else:
-        conditions = describe_filter(overview.awaits.topics, overview.awaits.at_least)
-        label = ", ".join(filter(None, (overview.starts, conditions)))
+    timing: Schedule | None
+    match overview.kind:
+        case ScheduleKind.TIMED:
+            timing = await account.schedules.timing(overview.schedule)
+            when = exact_duration(timing.interval_s) if timing.interval_s else timing.when
+            label = _describe_timing(replace(timing, when=when))
+        case ScheduleKind.EVENT:
+            assert overview.awaits is not None
+            timing = None
+            conditions = describe_filter(overview.awaits.topics, overview.awaits.at_least)
+            label = ", ".join(filter(None, (overview.starts, conditions)))
+        case _:
+            assert_never(overview.kind)
     history = await read_schedule_history(account.schedules, overview.schedule)
     return OldSchedule(replace(overview, starts=label), timing, history)
 
@@ -307,10 +312,14 @@ def _as_declared(account: ScheduleAccount, rule: TriggerRule, is_changed: bool) 
 
 def _as_undeclared(old: OldSchedule, is_orphaned: bool) -> Undeclared:
     overview = old.overview
-    if old.timing is not None:
-        trigger = TriggerKey.of_timing(overview.workflow, old.timing)
-    else:
-        assert overview.awaits is not None
-        trigger = TriggerKey.of_event(overview.workflow, overview.awaits.emitter, overview.awaits.topics)
+    match overview.kind:
+        case ScheduleKind.TIMED:
+            assert old.timing is not None
+            trigger = TriggerKey.of_timing(overview.workflow, old.timing)
+        case ScheduleKind.EVENT:
+            assert overview.awaits is not None
+            trigger = TriggerKey.of_event(overview.workflow, overview.awaits.emitter, overview.awaits.topics)
+        case _:
+            assert_never(overview.kind)
     held_at = old.history.held_at if is_held(overview.limits) else None
     return Undeclared(trigger, overview.schedule, old.mark, held_at, is_orphaned, old.has_ended)

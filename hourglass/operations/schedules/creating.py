@@ -531,7 +531,7 @@ class ScheduleCreator:
         _, (terms, _) = load_contract("Schedules").decode_call(call.data)
         _, _, requested = decode_terms(terms, wanted.runs)
         for overview in known:
-            if overview.is_for_events or overview.starts != requested.when:
+            if not overview.is_timed or overview.starts != requested.when:
                 continue
             stored = (await self.account.schedules.view(overview.schedule)).schedule
             first_at = stored.first_at if wanted.first_at == 0 else requested.first_at

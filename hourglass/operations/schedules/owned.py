@@ -44,7 +44,7 @@ class OwnedAccount:
 def has_ended(overview: ScheduleOverview) -> bool:
     """Return True if a schedule can start nothing more. A paused schedule has not ended."""
     has_runs = overview.limits is None or overview.limits.runs > 0
-    may_start = overview.is_for_events or overview.is_paused or overview.next_at is not None
+    may_start = overview.is_paused or overview.has_occurrences_left
     return not (has_runs and may_start)
 
 
@@ -92,4 +92,4 @@ async def list_schedules(schedules: EvmSchedules | None) -> Sequence[ScheduleOve
     """Return all schedules, also those without funds. Raises ChainError."""
     if schedules is None:
         return ()
-    return *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    return await schedules.list_all_overviews()

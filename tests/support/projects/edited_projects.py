@@ -101,7 +101,7 @@ class Editor:
 
     async def schedules(self) -> list[ScheduleOverview]:
         schedules = self.account.schedules
-        found = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+        found = await schedules.list_all_overviews()
         return [await schedules.get_overview(each.schedule) for each in found]
 
     async def active(self) -> Counter[tuple[Any, ...]]:

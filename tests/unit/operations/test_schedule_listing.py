@@ -20,11 +20,8 @@ class Schedules:
         self.reads[number] += 1
         return SimpleNamespace(number=number, read_at=loop_time())
 
-    async def list_timed_overviews(self):
+    async def list_all_overviews(self):
         return [self.read(number) for number in range(self.count)]
-
-    async def list_event_overviews(self):
-        return []
 
     async def reread_overview(self, overview):
         return self.read(overview.number)

@@ -30,6 +30,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import decode_event_payload
 
 MAX_DECISIONS = 10_000
@@ -185,7 +186,7 @@ class StartBudget:
 
     async def _read_room(self, schedule: Address) -> Room:
         try:
-            (overview,) = await self.schedules.read_overviews([schedule], for_events=True)
+            (overview,) = await self.schedules.read_overviews([schedule], ScheduleKind.EVENT)
             expires_at, funding = self._fundings.get(schedule, (-inf, None))
             if loop_time() >= expires_at:
                 funding = await self.schedules.read_funding(overview)

@@ -72,6 +72,7 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import max_start_delay_s
 
 LIST_REFRESH_S = 30.0
@@ -250,20 +251,20 @@ class StartWork(Work[DueStart]):
                         start.progress.retry_no_later_than(self.now)
                 self.wakeup.set()
 
-    async def _list_schedules(self, what: str, for_events: bool) -> tuple[ScheduleOverview, ...]:
-        read = partial(self.schedules.list_served_schedules, for_events=for_events)
+    async def _list_schedules(self, what: str, kind: ScheduleKind) -> tuple[ScheduleOverview, ...]:
+        read = partial(self.schedules.list_served_schedules, kind)
         self._retry_changed(listed := await retry_forever(read, what=what))
         return listed
 
     async def _refresh_timed_schedules(self) -> None:
         while True:
-            listed = await self._list_schedules("schedules", for_events=False)
+            listed = await self._list_schedules("schedules", ScheduleKind.TIMED)
             self.timed = {overview.schedule: overview for overview in listed}
             await self._finish_list_refresh()
 
     async def _refresh_event_schedules(self) -> None:
         while True:
-            listed = await self._list_schedules("schedules for events", for_events=True)
+            listed = await self._list_schedules("schedules for events", ScheduleKind.EVENT)
             self.for_events = {overview.schedule: overview for overview in listed}
             active = [
                 overview

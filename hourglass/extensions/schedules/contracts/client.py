@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, assert_never
 
 from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.client import EvmChain
@@ -54,7 +54,7 @@ from hourglass.extensions.schedules.contracts.start_rejections import check_gas_
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Overlap, Schedule
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Overlap, Schedule, ScheduleKind
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -101,8 +101,8 @@ class EvmSchedules(LogBasedSchedules):
     _recent_fees: CachedRead[FeeQuote] = field(init=False)
     """The source of the tip in an aggregator's forecasts. A transaction reads its own."""
     _lists: ContractLists = field(init=False)
-    _listed: dict[bool, ScheduleList] = field(init=False)
-    """The lists of known schedules. The key is True for event schedules and False for time-based schedules."""
+    _listed: dict[ScheduleKind, ScheduleList] = field(init=False)
+    """The known schedules of each kind."""
     _minimum_values: BoundedCache[Address, int | None] = field(
         default_factory=lambda: BoundedCache(MAX_TRACKED), init=False
     )
@@ -117,13 +117,12 @@ class EvmSchedules(LogBasedSchedules):
         self._recent_fees = CachedRead(lambda: self.chain.fees(), TIP_TTL_S)
         self._lists = ContractLists(self.chain, self.address)
         self._listed = {
-            for_events: ScheduleList(
-                read, partial(self._read_served_page, for_events=for_events), self._is_registered
+            kind: ScheduleList(
+                partial(self._lists.poll, kind),
+                partial(self._read_served_page, kind=kind),
+                self._is_registered,
             )
-            for for_events, read in (
-                (False, self._lists.poll_timed_schedules),
-                (True, self._lists.poll_event_schedules),
-            )
+            for kind in ScheduleKind
         }
 
     # ── Due occurrences ───────────────────────────────────────────────────────────────────────────────
@@ -138,14 +137,18 @@ class EvmSchedules(LogBasedSchedules):
         """Return the matching logs that came with the watcher's queries, or None if those do not cover the range."""
         return self.chain.followed.logs.find(emitter, topics, first, last)
 
-    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
-        """Return the event schedules or the time-based schedules to serve, highest priority first."""
-        listed = await self._listed[for_events].poll()
-        if not for_events:
-            return listed
-        # Only the first MAX_WATCHED schedules are watched, so the others do not need their minimum event value.
-        watched = [await self._with_minimum_value(overview) for overview in listed[:MAX_WATCHED]]
-        return *watched, *listed[MAX_WATCHED:]
+    async def list_served_schedules(self, kind: ScheduleKind) -> tuple[ScheduleOverview, ...]:
+        """Return the schedules of one kind to serve, highest priority first."""
+        listed = await self._listed[kind].poll()
+        match kind:
+            case ScheduleKind.TIMED:
+                return listed
+            case ScheduleKind.EVENT:
+                # Only the first MAX_WATCHED schedules are watched, so the others do not need their minimum value.
+                watched = [await self._with_minimum_value(overview) for overview in listed[:MAX_WATCHED]]
+                return *watched, *listed[MAX_WATCHED:]
+            case _:
+                assert_never(kind)
 
     async def minimum_event_value(self, schedule: Address) -> int | None:
         """Return the minimum value that an event must carry to trigger the schedule.
@@ -191,22 +194,35 @@ class EvmSchedules(LogBasedSchedules):
             self.sponsors.expire(occurrence.schedule)
         return start
 
+    def _find_listed(self, schedule: Address) -> ScheduleOverview | None:
+        """Return a schedule's state as of the last poll, or None if no list tracks the schedule."""
+        for listed in self._listed.values():
+            if (overview := listed.find(schedule)) is not None:
+                return overview
+        return None
+
     async def _check_sponsor(self, occurrence: Occurrence) -> str:
         """Return the error if the sponsor could not pay at the next block's base fee, which no simulation uses."""
-        known = self._listed[occurrence.event is not None].find(occurrence.schedule)
+        known = self._find_listed(occurrence.schedule)
         if known is None or known.sponsor is None or (vault := await self.sponsors.vault()) is None:
             return ""
         workflow = await self.chain.latest_workflow(known.creator, known.workflow)
         if workflow is None or not await vault.sponsors(known.owner, known.schedule):
             return ""
-        payload = b"" if known.is_for_events else (await self.timing(known.schedule)).payload
+        match known.kind:
+            case ScheduleKind.TIMED:
+                payload = (await self.timing(known.schedule)).payload
+            case ScheduleKind.EVENT:
+                payload = b""
+            case _:
+                assert_never(known.kind)
         error = await self.sponsors.check_start(vault, known.owner, known.schedule, workflow, payload)
         # The start itself may end the previous execution, so only the simulation can count the running ones.
         return "" if error.startswith("TooManyRunning") else error
 
     async def _check_tables(self, occurrence: Occurrence) -> None:
         """Raise `ChainError(TABLE_DISABLED)` if an operator table of the scheduled workflow is disabled."""
-        known = self._listed[occurrence.event is not None].find(occurrence.schedule)
+        known = self._find_listed(occurrence.schedule)
         started = None if known is None else (known.creator, known.workflow)
         now = asyncio.get_running_loop().time()
         if started is None or now < self._certifiable_until.get(started, now):
@@ -239,7 +255,7 @@ class EvmSchedules(LogBasedSchedules):
                 )
                 raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
             return decode_start_revert(error.data)
-        known = self._listed[False].find(schedule) or self._listed[True].find(schedule)
+        known = self._find_listed(schedule)
         return StartOccurrence(schedule, data, owner=None if known is None else known.owner)
 
     async def past_failure_reason(self, schedule: Address, moment: int, sender: Address) -> str | None:
@@ -270,30 +286,51 @@ class EvmSchedules(LogBasedSchedules):
         rejection = check_gas_price(price, limits)
         return "" if rejection is None else rejection.detail
 
+    async def list_all_overviews(self) -> tuple[ScheduleOverview, ...]:
+        """Return the state of the schedules of every kind, including those without funds."""
+        overviews: list[ScheduleOverview] = []
+        for kind in ScheduleKind:
+            match kind:
+                case ScheduleKind.TIMED:
+                    overviews += await self.list_timed_overviews()
+                case ScheduleKind.EVENT:
+                    overviews += await self.list_event_overviews()
+                case _:
+                    assert_never(kind)
+        return tuple(overviews)
+
     async def list_timed_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of all time-based schedules, oldest first."""
         return await self._read_all_overviews(
-            await self._all_timed_schedules(), for_events=False, is_fresh=True
+            await self._all_timed_schedules(), ScheduleKind.TIMED, is_fresh=True
         )
 
     async def list_event_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of the event schedules, including those without funds."""
         return await self._read_all_overviews(
-            await self._lists.list_all_event_schedules(), for_events=True, is_fresh=True
+            await self._lists.list_all_event_schedules(), ScheduleKind.EVENT, is_fresh=True
         )
 
     async def reread_overview(self, listed: ScheduleOverview) -> ScheduleOverview:
-        """Return the current state of one entry of `list_timed_overviews` or `list_event_overviews`."""
-        current = await self._read_all_overviews([listed.schedule], listed.is_for_events, is_fresh=True)
+        """Return the current state of one entry of `list_all_overviews`."""
+        current = await self._read_all_overviews([listed.schedule], listed.kind, is_fresh=True)
         return current[0] if current else listed
 
     async def read_overviews(
-        self, addresses: Sequence[Address], for_events: bool = False
+        self, addresses: Sequence[Address], kind: ScheduleKind = ScheduleKind.TIMED
     ) -> tuple[ScheduleOverview, ...]:
         """Read the current state of the given schedules, including the due occurrence of time-based schedules."""
-        overviews = await self._read_all_overviews(addresses, for_events)
-        if for_events:
-            return overviews
+        overviews = await self._read_all_overviews(addresses, kind)
+        match kind:
+            case ScheduleKind.TIMED:
+                return await self._add_due_times(overviews)
+            case ScheduleKind.EVENT:
+                return overviews
+            case _:
+                assert_never(kind)
+
+    async def _add_due_times(self, overviews: Sequence[ScheduleOverview]) -> tuple[ScheduleOverview, ...]:
+        """Return the time-based schedules with their `due_at`."""
         now = (await self.chain.head()).timestamp
         possibly_due = [
             overview.schedule
@@ -322,18 +359,18 @@ class EvmSchedules(LogBasedSchedules):
             return None
 
     async def _read_all_overviews(
-        self, addresses: Sequence[Address], for_events: bool, is_fresh: bool = False
+        self, addresses: Sequence[Address], kind: ScheduleKind, is_fresh: bool = False
     ) -> tuple[ScheduleOverview, ...]:
-        pages = await _read_in_pages(partial(self._read_overview_page, for_events=for_events), addresses)
+        pages = await _read_in_pages(partial(self._read_overview_page, kind=kind), addresses)
         return tuple(await _read_in_pages(partial(self.sponsors.apply, is_fresh=is_fresh), pages))
 
     async def _read_served_page(
-        self, addresses: Sequence[Address], for_events: bool
+        self, addresses: Sequence[Address], kind: ScheduleKind
     ) -> tuple[ScheduleOverview, ...]:
-        return await self.sponsors.apply(await self._read_overview_page(addresses, for_events), is_poll=True)
+        return await self.sponsors.apply(await self._read_overview_page(addresses, kind), is_poll=True)
 
     async def _read_overview_page(
-        self, addresses: Sequence[Address], for_events: bool
+        self, addresses: Sequence[Address], kind: ScheduleKind
     ) -> tuple[ScheduleOverview, ...]:
         """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
         if not addresses:
@@ -341,13 +378,18 @@ class EvmSchedules(LogBasedSchedules):
         head = await self.chain.head()
         read_fees = self._recent_fees.read if head == self.chain.followed.head else self.chain.fees
         fees = replace(await read_fees(), base_fee_wei=head.base_fee_wei)
-        (rows,) = await self._read_factory(
-            "eventOverview" if for_events else "overview", list(map(str, addresses))
-        )
+        match kind:
+            case ScheduleKind.TIMED:
+                function = "overview"
+                decode = decode_timed_overview
+            case ScheduleKind.EVENT:
+                function = "eventOverview"
+                decode = decode_event_overview
+            case _:
+                assert_never(kind)
+        (rows,) = await self._read_factory(function, list(map(str, addresses)))
         try:
-            if for_events:
-                return tuple(decode_event_overview(fields, head.timestamp, fees) for fields in rows)
-            return tuple(decode_timed_overview(fields, head.timestamp, fees) for fields in rows)
+            return tuple(decode(fields, head.timestamp, fees) for fields in rows)
         except DECODING_ERRORS as error:
             raise ChainError(
                 Reason.CONTRACT_MISSING, f"A schedule's terms cannot be decoded: {error}"
@@ -377,16 +419,23 @@ class EvmSchedules(LogBasedSchedules):
         """Return one schedule's state. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule."""
         if await self.owner_of(address) == address:
             raise unknown_name_error(f"{address} is not a schedule of {self.chain.state_machine}.")
-        for_events = await self.chain.schedule_start_block(address, await self.chain.head()) is not None
+        kind = await self._read_kind(address)
         self.sponsors.expire(address)
-        overviews = await self.read_overviews((address,), for_events)
+        overviews = await self.read_overviews((address,), kind)
         if not overviews:
             raise ChainError(
                 Reason.ENDPOINT_REFUSED,
                 f"Reading the terms of {address} takes more gas than the endpoint allows.",
             )
-        overview = await self._with_minimum_value(overviews[0]) if for_events else overviews[0]
+        overview = (
+            await self._with_minimum_value(overviews[0]) if kind is ScheduleKind.EVENT else overviews[0]
+        )
         return apply_funding(overview, await self.read_funding(overview))
+
+    async def _read_kind(self, schedule: Address) -> ScheduleKind:
+        """Return a schedule's kind. Only an event schedule has a first block."""
+        start_block = await self.chain.schedule_start_block(schedule, await self.chain.head())
+        return ScheduleKind.TIMED if start_block is None else ScheduleKind.EVENT
 
     async def can_restart_watchers(self) -> bool:
         """Return True if the factory's timed schedules have `renew`, which those up to release 0.7.0 lack."""

@@ -37,7 +37,7 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
 from hourglass.workflow.schedules.occurrences import next_occurrence_after
-from hourglass.workflow.schedules.terms import Overlap
+from hourglass.workflow.schedules.terms import Overlap, ScheduleKind
 from hourglass.workflow.starting_event import (
     EXTENDED_TOPIC_COUNT,
     LOGGED_TOPIC_COUNT,
@@ -194,7 +194,7 @@ class LogBasedSchedules(Schedules, ABC):
 
     async def _latest_version(self, schedule: Address) -> RegisteredWorkflow | None:
         if schedule not in self._workflows:
-            for overview in await self.read_overviews([schedule], for_events=True):
+            for overview in await self.read_overviews([schedule], ScheduleKind.EVENT):
                 self._workflows[schedule] = overview.creator, overview.workflow
         if (workflow := self._workflows.get(schedule)) is None:
             raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have schedule {schedule} yet.")

@@ -31,7 +31,7 @@ async def refine_forecasts(
 
 async def list_sharing(schedules: EvmSchedules, owner: Address) -> list[ScheduleOverview]:
     """Return the active schedules that an owner's balance pays for, with their forecasts. Raises ChainError."""
-    overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    overviews = await schedules.list_all_overviews()
     return await refine_forecasts(
         schedules, [own for own in overviews if own.owner == owner and own.sponsor and own.is_active]
     )

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import assert_never
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
@@ -15,7 +16,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
-from hourglass.workflow.schedules.terms import DAY_S, Schedule, longest_stream_s
+from hourglass.workflow.schedules.terms import DAY_S, Schedule, ScheduleKind, longest_stream_s
 
 
 @dataclass(slots=True)
@@ -39,7 +40,13 @@ class FundingReader:
         workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
         if workflow is None:
             return None
-        payload = b"" if overview.is_for_events else None
+        match overview.kind:
+            case ScheduleKind.TIMED:
+                payload = None
+            case ScheduleKind.EVENT:
+                payload = b""
+            case _:
+                assert_never(overview.kind)
         funding = await self.quote(overview.schedule, workflow, payload, overview.owner)
         definition = (
             workflow.definition

@@ -6,6 +6,7 @@ Supports both the current contract and its first release.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import assert_never
 
 from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block
 from hourglass.chain.deployed_contract import DeployedContract
@@ -19,6 +20,7 @@ from hourglass.extensions.schedules.contracts.listing import (
     may_succeed_with_smaller_batch,
 )
 from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 MAX_FULL_READ = 500
 """The maximum length of a schedule list that is read in full. For longer lists, unfunded schedules may be skipped."""
@@ -53,6 +55,16 @@ class ContractLists(DeployedContract):
             except RevertedError:
                 self._has_pages = False
         return self._has_pages
+
+    async def poll(self, kind: ScheduleKind) -> Sequence[Address]:
+        """Return the schedules of one kind to examine in this poll."""
+        match kind:
+            case ScheduleKind.TIMED:
+                return await self.poll_timed_schedules()
+            case ScheduleKind.EVENT:
+                return await self.poll_event_schedules()
+            case _:
+                assert_never(kind)
 
     async def poll_timed_schedules(self) -> Sequence[Address]:
         """Return the time-based schedules to examine in this poll."""

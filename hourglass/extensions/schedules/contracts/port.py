@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Protocol, assert_never
 
 from hourglass.chain.calls import CallContract, Promise
 from hourglass.chain.executions.authorization import Accounts
@@ -172,7 +172,18 @@ class ScheduleOverview:
     def is_active(self) -> bool:
         """True if the schedule is neither paused nor ended."""
         has_runs = self.limits is None or self.limits.runs > 0
-        return has_runs and not self.is_paused and (self.is_for_events or self.next_at is not None)
+        return has_runs and not self.is_paused and self.has_occurrences_left
+
+    @property
+    def has_occurrences_left(self) -> bool:
+        """True if the trigger can occur again, whatever the schedule's limits."""
+        match self.kind:
+            case ScheduleKind.TIMED:
+                return self.next_at is not None
+            case ScheduleKind.EVENT:
+                return True
+            case _:
+                assert_never(self.kind)
 
     @property
     def kind(self) -> ScheduleKind:
@@ -270,8 +281,8 @@ class EventScan:
 class Schedules(Protocol):
     """Interface to a `Schedules` contract and its state machine. Every method may raise `ChainError`."""
 
-    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
-        """Return the schedules to serve, highest priority first. `for_events` selects event or time-based schedules.
+    async def list_served_schedules(self, kind: ScheduleKind) -> tuple[ScheduleOverview, ...]:
+        """Return the schedules of one kind to serve, highest priority first.
 
         Schedules that belong to their workflow's creator come first. The other schedules follow, ordered by deposit.
 
@@ -281,12 +292,9 @@ class Schedules(Protocol):
         ...
 
     async def read_overviews(
-        self, addresses: Sequence[Address], for_events: bool = False
+        self, addresses: Sequence[Address], kind: ScheduleKind = ScheduleKind.TIMED
     ) -> tuple[ScheduleOverview, ...]:
-        """Read the current state of the given schedules.
-
-        If `for_events` is True, all must be event schedules. Otherwise, all must be time-based schedules.
-        """
+        """Read the current state of the given schedules, which must all be of this kind."""
         ...
 
     async def minimum_event_value(self, schedule: Address) -> int | None:

@@ -1,6 +1,7 @@
 """Reads a schedule's state from the chain and diagnoses why a due occurrence has not started."""
 
 from dataclasses import dataclass, replace
+from typing import assert_never
 
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.executions.authorization import Authorization
@@ -33,6 +34,7 @@ from hourglass.extensions.schedules.contracts.status import (
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.schedules.terms import ScheduleKind
 
 RECENT_RUNS = 10
 """Number of recent occurrences whose outcome is read."""
@@ -109,7 +111,13 @@ async def _diagnose_starts(
             return ScheduleReport(overview, (*runs, skipped), status)
         if not ready.is_over:
             return ScheduleReport(overview, runs, describe_schedule(overview, now, due, ready.detail))
-    missed = None if overview.is_for_events else latest_missed_run(runs)
+    match overview.kind:
+        case ScheduleKind.TIMED:
+            missed = latest_missed_run(runs)
+        case ScheduleKind.EVENT:
+            missed = None
+        case _:
+            assert_never(overview.kind)
     if missed is None or is_due_to_overlap(missed):
         return ScheduleReport(overview, runs, describe_schedule(overview, now))
     refusal = (
@@ -140,13 +148,20 @@ async def _latest_due_occurrence(
 
     If there is no such occurrence, the result is `(None, None)`.
     """
-    if overview.awaits is not None:
-        happened = await schedules.scan_events((overview.awaits,), None)
-        if not happened.occurrences:
-            return None, None
-        latest = happened.occurrences[-1]
-        block = await schedules.chain.block(BlockNumber(latest.at))
-        return latest, PossibleStart(now if block is None else block.timestamp, latest.at)
-    # The contract reports nothing as due while it waits for the previous execution, so fall back to `next_at`.
-    at = await schedules.due_timestamp(overview.schedule) or overview.next_at
-    return (None, None) if at is None or at > now else (Occurrence(overview.schedule, at), PossibleStart(at))
+    match overview.kind:
+        case ScheduleKind.TIMED:
+            # The contract reports nothing as due while it waits for the previous execution, so use `next_at` then.
+            at = await schedules.due_timestamp(overview.schedule) or overview.next_at
+            if at is None or at > now:
+                return None, None
+            return Occurrence(overview.schedule, at), PossibleStart(at)
+        case ScheduleKind.EVENT:
+            assert overview.awaits is not None
+            happened = await schedules.scan_events((overview.awaits,), None)
+            if not happened.occurrences:
+                return None, None
+            latest = happened.occurrences[-1]
+            block = await schedules.chain.block(BlockNumber(latest.at))
+            return latest, PossibleStart(now if block is None else block.timestamp, latest.at)
+        case _:
+            assert_never(overview.kind)

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import assert_never
 
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.tokens import ETHER
@@ -18,7 +19,7 @@ from hourglass.workflow.schedules.runway import (
     forecast_runway,
     measure_spending,
 )
-from hourglass.workflow.schedules.terms import DAY_S
+from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind
 
 BALANCE_ADVICE = "The schedule's owner can add funds with `hourglass fees deposit ETHER`."
 BUDGET_ADVICE = "The schedule's owner can raise the budget with `hourglass fees deposit 0 --per-day ETHER`."
@@ -67,7 +68,14 @@ class BalancePayer(SchedulePayer):
 
     def foresee_obstacle(self, usage: Usage) -> str:
         """Check an event schedule's own limit. The vault has checked the balance."""
-        return self._check_daily_limit(usage, self.schedule.counted_wei if self.schedule.is_for_events else 0)
+        match self.schedule.kind:
+            case ScheduleKind.TIMED:
+                counted_wei = 0
+            case ScheduleKind.EVENT:
+                counted_wei = self.schedule.counted_wei
+            case _:
+                assert_never(self.schedule.kind)
+        return self._check_daily_limit(usage, counted_wei)
 
     def explain_lack_of_funds(self) -> tuple[str, Reason, str] | None:
         """Name the balance and the budget, and advise raising the smaller one."""

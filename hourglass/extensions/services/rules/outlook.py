@@ -81,7 +81,7 @@ def judge_coverage(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     if facts.cut_at is None or facts.latest is None:
         return
     active = {trigger.schedule.schedule for trigger in facts.triggers if trigger.schedule.is_active}
-    timers = {trigger.schedule.schedule for trigger in facts.triggers if not trigger.schedule.is_for_events}
+    timers = {trigger.schedule.schedule for trigger in facts.triggers if trigger.schedule.is_timed}
     streaming = timers & {run.state.initiator for run in facts.runs if has_open_stream(run)}
     is_plain = all(phase.is_stream and not keyed_plan_of(phase) for phase in facts.latest.definition.phases)
     is_silent = any(

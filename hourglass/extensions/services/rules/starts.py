@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import assert_never
 
 from hourglass.certificate.table_rule import Remedy, judge_table
 from hourglass.common.amounts import format_gwei
@@ -31,18 +32,29 @@ from hourglass.extensions.services.rules.common import (
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.schedules.runway import is_running_out
-from hourglass.workflow.schedules.terms import DAY_S, longest_stream_s, occurrences_per_day
+from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind, longest_stream_s, occurrences_per_day
 
 SHORT_NOTICE_S = 6 * 3_600
 """The notice of a table's expiry on a chain whose tables have no known interval."""
+
+
+def _state_if_blocked(kind: ScheduleKind, timer_state: ServiceState) -> ServiceState:
+    """Return the state that a blocked schedule causes."""
+    match kind:
+        case ScheduleKind.TIMED:
+            return timer_state
+        case ScheduleKind.EVENT:
+            # No running execution does the work of a new event.
+            return UNHEALTHY
+        case _:
+            assert_never(kind)
 
 
 def judge_triggers(facts: ServiceFacts, state: ServiceState) -> Iterator[ServiceProblem]:
     """Yield what prevents the next starts. `state` is the state that a blocked timer causes."""
     for trigger in facts.triggers:
         if trigger.schedule.is_active:
-            # No running execution does the work of a new event.
-            problems = _judge_trigger(facts, trigger, UNHEALTHY if trigger.schedule.is_for_events else state)
+            problems = _judge_trigger(facts, trigger, _state_if_blocked(trigger.schedule.kind, state))
             is_waiting = trigger.schedule.is_for_events and trigger.due is not None
             yield from (
                 replace(problem, advice=f"{problem.advice} {WAITING_ADVICE}")

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from typing import assert_never
 
 from hourglass.chain.fees.vault import Price
 from hourglass.errors import RevertedError
@@ -21,7 +22,7 @@ from hourglass.operations.schedules.sponsoring import (
 )
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import Schedule
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind
 
 
 @dataclass(frozen=True)
@@ -43,9 +44,19 @@ class PlannedBalance(PlannedPayer):
     async def add_schedule(self, overview: ScheduleOverview, definition: WorkflowDefinition) -> int | None:
         """Sponsor the schedule, which then gets the default limit of a sponsored one."""
         becomes_sponsored = await self._sponsor(overview)
+        match overview.kind:
+            case ScheduleKind.TIMED:
+                return NO_DAILY_LIMIT if becomes_sponsored else None
+            case ScheduleKind.EVENT:
+                return await self._choose_event_limit(overview, definition, becomes_sponsored)
+            case _:
+                assert_never(overview.kind)
+
+    async def _choose_event_limit(
+        self, overview: ScheduleOverview, definition: WorkflowDefinition, becomes_sponsored: bool
+    ) -> int | None:
+        """Return an event schedule's default daily limit, or None if the schedule keeps its limit."""
         limits = overview.limits
-        if not overview.is_for_events:
-            return NO_DAILY_LIMIT if becomes_sponsored else None
         if limits is not None and is_default_event_limit(limits.per_day_wei):
             # A fork makes starts dearer. A failed probe reports the earlier prices, and must not lower the limit.
             return max(limits.per_day_wei, await read_event_limit(self.owner.chain, definition))

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import assert_never
 
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.transactions.storage_costs import StoragePrices
@@ -34,7 +35,7 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
-from hourglass.workflow.schedules.terms import DAY_S, Overlap, RecentSpending, Schedule
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, RecentSpending, Schedule, ScheduleKind
 
 
 @dataclass(slots=True)
@@ -50,25 +51,31 @@ class MemorySchedules(LogBasedSchedules):
 
     async def list_timed_overviews(self) -> tuple[ScheduleOverview, ...]:
         """Return the state of all timed schedules, oldest first."""
-        return await self.list_served_schedules(for_events=False)
+        return await self.list_served_schedules(ScheduleKind.TIMED)
 
-    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
-        """Return all event schedules if `for_events` is set, and all timed schedules otherwise."""
+    async def list_served_schedules(self, kind: ScheduleKind) -> tuple[ScheduleOverview, ...]:
+        """Return all schedules of one kind."""
+        state_type: type[TimedScheduleState | EventScheduleState]
+        match kind:
+            case ScheduleKind.TIMED:
+                state_type = TimedScheduleState
+            case ScheduleKind.EVENT:
+                state_type = EventScheduleState
+            case _:
+                assert_never(kind)
         head_block = await self.chain.visible_head_with_state()
         return tuple(
             _build_overview(address, record, head_block, self.chain.ledger.base_fee_wei + PRIORITY_FEE_WEI)
             for address, record in head_block.state.schedules.items()
-            if isinstance(record.kind, EventScheduleState) == for_events
+            if isinstance(record.kind, state_type)
         )
 
     async def read_overviews(
-        self, addresses: Sequence[Address], for_events: bool = False
+        self, addresses: Sequence[Address], kind: ScheduleKind = ScheduleKind.TIMED
     ) -> tuple[ScheduleOverview, ...]:
         """Return the current state of the schedules at the given addresses."""
         return tuple(
-            overview
-            for overview in await self.list_served_schedules(for_events)
-            if overview.schedule in addresses
+            overview for overview in await self.list_served_schedules(kind) if overview.schedule in addresses
         )
 
     async def read_funding(self, overview: ScheduleOverview) -> Funding | None:

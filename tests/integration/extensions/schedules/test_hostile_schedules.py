@@ -15,7 +15,7 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules, Spendi
 from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import build_schedule
+from hourglass.workflow.schedules.terms import ScheduleKind, build_schedule
 
 ETHER = 10**18
 LIMITS = SpendingLimits(ETHER, 100 * 10**9)
@@ -52,12 +52,12 @@ async def test_terms_that_cannot_be_read_or_shown_hide_no_other_schedule(
         )
         await world.advance(120)
         for _ in range(2):
-            timed = await schedules.list_served_schedules(for_events=False)
+            timed = await schedules.list_served_schedules(ScheduleKind.TIMED)
             assert [(schedule.workflow, schedule.is_creator_owned) for schedule in timed] == [
                 (ONE_PHASE.name, True),
                 ("late", False),
             ]
-            (waiting,) = await schedules.list_served_schedules(for_events=True)
+            (waiting,) = await schedules.list_served_schedules(ScheduleKind.EVENT)
             assert waiting.workflow == ONE_PHASE.name
         (due,) = await schedules.read_overviews([timed[0].schedule])
         assert due.due_at is not None

@@ -37,7 +37,7 @@ from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, TIMEOUT_S
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.schedules.terms import build_schedule
+from hourglass.workflow.schedules.terms import ScheduleKind, build_schedule
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     PHASE_COMPLETED_TOPIC,
@@ -124,7 +124,7 @@ async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endp
         assert [schedule.schedule for schedule in await fresh.list_event_overviews()] == [made.address]
         found: set[Address] = set()
         for _ in range(100):
-            found |= {schedule.schedule for schedule in await fresh.list_served_schedules(for_events=False)}
+            found |= {schedule.schedule for schedule in await fresh.list_served_schedules(ScheduleKind.TIMED)}
         assert found == {timed}
 
 

@@ -33,7 +33,7 @@ from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.authoring.triggers import chain_event
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address, BlockNumber
-from hourglass.workflow.schedules.terms import DAY_S, build_schedule
+from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind, build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 
 ETHER = 10**18
@@ -152,7 +152,7 @@ async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: S
         await anvil.increase_time(3 * 3_600)
 
         assert await due_occurrences(schedules) == (Occurrence(made, first + 2 * 3_600),)
-        await schedules.list_served_schedules(for_events=False)
+        await schedules.list_served_schedules(ScheduleKind.TIMED)
         ready = await schedules.prepare_start(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         assert ready.owner == me
@@ -178,7 +178,7 @@ async def test_followed_lists_are_read_again_only_after_a_creation(shared_chain:
         head = await chain.head()
         chain.followed.follow("Schedules", schedules.address, "count", "list", may_lag=True)
         chain.followed.share(head, until=0)
-        assert await schedules.list_served_schedules(for_events=False) == ()
+        assert await schedules.list_served_schedules(ScheduleKind.TIMED) == ()
         for count in (1, 2):
             await sender.send(
                 build_create_call(
@@ -192,10 +192,10 @@ async def test_followed_lists_are_read_again_only_after_a_creation(shared_chain:
                 )
             )
             if count == 1:
-                assert await schedules.list_served_schedules(for_events=False) == (), "the list is cached"
+                assert await schedules.list_served_schedules(ScheduleKind.TIMED) == (), "the list is cached"
             await chain.events_in_block(latest := await chain.head())
             chain.followed.share(latest, until=0)
-            assert len(await schedules.list_served_schedules(for_events=False)) == count
+            assert len(await schedules.list_served_schedules(ScheduleKind.TIMED)) == count
 
 
 @dataclass

@@ -52,7 +52,7 @@ from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules.occurrences import next_occurrence_after
-from hourglass.workflow.schedules.terms import Schedule, build_schedule
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind, build_schedule
 from hourglass.workflow.starting_event import (
     MAX_DATA_BYTES,
     MAX_EVENT_AGE_S,
@@ -570,14 +570,14 @@ async def test_operators_learn_from_which_block_on_a_schedule_counts_events(scen
 async def test_schedules_are_listed_with_what_they_have_due(scene: Scene) -> None:
     made = await scene.made(build_schedule("1h", overlap="start"))
     waits = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
-    (timed,) = await scene.schedules.list_served_schedules(for_events=False)
+    (timed,) = await scene.schedules.list_served_schedules(ScheduleKind.TIMED)
     assert (timed.schedule, timed.next_at, timed.due_at) == (made.schedule, made.next_at, None)
     assert timed.is_creator_owned
     assert made.next_at is not None
     await scene.until(made.next_at)
     (due,) = await scene.schedules.read_overviews([made.schedule])
     assert due.due_at == made.next_at
-    (listed,) = await scene.schedules.list_served_schedules(for_events=True)
+    (listed,) = await scene.schedules.list_served_schedules(ScheduleKind.EVENT)
     assert listed.awaits == waits
 
 

@@ -40,7 +40,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import DAY_S, build_schedule
+from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind, build_schedule
 
 HOUR_S = 3_600
 LIMITS = SpendingLimits(2**96 - 1, 500 * GWEI)
@@ -64,7 +64,7 @@ class Scene:
 
     async def prepare(self, schedule: Address) -> StartOccurrence | StartRejection:
         await self.fees.set_base_fee(GWEI)
-        await self.schedules.list_served_schedules(for_events=False)
+        await self.schedules.list_served_schedules(ScheduleKind.TIMED)
         due_at = await self.schedules.due_timestamp(schedule)
         assert due_at is not None
         return await self.schedules.prepare_start(Occurrence(schedule, due_at), THIRD_PARTY.address)

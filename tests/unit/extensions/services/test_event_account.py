@@ -43,6 +43,7 @@ from hourglass.workflow.definition import Consumer, FailurePolicy, WorkflowDefin
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.rules import Rules
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import (
     MAX_DATA_BYTES,
     AwaitedResult,
@@ -130,7 +131,7 @@ async def watch(insurer):
         requests[method] += 1
 
     async def list_schedules():
-        return await MemorySchedules(chain).list_served_schedules(for_events=True)
+        return await MemorySchedules(chain).list_served_schedules(ScheduleKind.EVENT)
 
     async def read_progress(_executions):
         return []
@@ -309,7 +310,7 @@ async def test_upstream_results_are_events_and_a_third_partys_needs_nothing(serv
     await insurer.complete(strangers, RAINFALL, PAYOUT)
     assert await service.outcomes("audit") == [IN_PROGRESS, NOT_NEEDED]
 
-    *_, schedule = await insurer.schedules.list_served_schedules(for_events=True)
+    *_, schedule = await insurer.schedules.list_served_schedules(ScheduleKind.EVENT)
     occurrence, _ = (await insurer.schedules.scan_events((schedule.awaits,), 0)).occurrences
     receipt = await world.send(CallContract(schedule.schedule, encode_start(occurrence)))
     await insurer.complete(receipt.started_executions[0], b"fine")

@@ -42,6 +42,7 @@ from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import AwaitedResult, UpstreamTrust, encode_event_payload
 from hourglass.workflow.streams.actions import CallTerms, holds_calls
 
@@ -91,7 +92,7 @@ async def test_a_third_partys_start_for_a_rejected_upstream_result_changes_no_ou
         await service.call_deliveries("setStarter", UNLISTED.address, False)
     assert await service.outcomes("audit") == [outcome]
 
-    *_, schedule = await insurer.schedules.list_served_schedules(for_events=True)
+    *_, schedule = await insurer.schedules.list_served_schedules(ScheduleKind.EVENT)
     (occurrence,) = (await insurer.schedules.scan_events((schedule.awaits,), 0)).occurrences
     receipt = await world.send(CallContract(schedule.schedule, encode_start(occurrence)), UNLISTED)
     await world.advance(TIMEOUT_S + 600)

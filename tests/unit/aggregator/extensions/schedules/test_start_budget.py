@@ -73,7 +73,7 @@ class Burst:
     def find(self, schedule):
         return next(each for each in self.overviews if each.schedule == schedule)
 
-    async def read_overviews(self, addresses, for_events):
+    async def read_overviews(self, addresses, kind):
         self.reads += 1
         if self.is_down:
             raise ChainError(Reason.CHAIN_UNREACHABLE)

@@ -50,6 +50,7 @@ from hourglass.workflow.identifiers import (
     TxHash,
     WorkflowId,
 )
+from hourglass.workflow.schedules.terms import ScheduleKind
 from hourglass.workflow.starting_event import StartingEvent
 
 ME, OTHER, SCHEDULE, STRANGER = (Address(bytes([digit]) * 20) for digit in (1, 2, 3, 4))
@@ -100,12 +101,12 @@ class Contract:
     shown: tuple[ScheduleSnapshot, ...] = ()
     """What people see in the end."""
 
-    async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
-        self._answer(for_events)
-        return tuple(schedule for schedule in self.schedules if schedule.is_for_events == for_events)
+    async def list_served_schedules(self, kind: ScheduleKind) -> tuple[ScheduleOverview, ...]:
+        self._answer(kind)
+        return tuple(schedule for schedule in self.schedules if schedule.kind is kind)
 
     async def read_overviews(
-        self, which: Sequence[Address], for_events: bool = False
+        self, which: Sequence[Address], kind: ScheduleKind = ScheduleKind.TIMED
     ) -> tuple[ScheduleOverview, ...]:
         self.asked.update(which)
         return tuple(schedule for schedule in self.schedules if schedule.schedule in which)
@@ -299,14 +300,14 @@ def test_future_or_unaffordable_occurrence_costs_no_request() -> None:
 # ── Strangers ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.parametrize("for_events_fails", [True, False])
-def test_a_list_that_cannot_be_read_stops_no_schedule_of_the_other_kind(for_events_fails: bool) -> None:
+@pytest.mark.parametrize("failing", ScheduleKind)
+def test_a_list_that_cannot_be_read_stops_no_schedule_of_the_other_kind(failing: ScheduleKind) -> None:
     waits = for_events(numbered(1))
     contract = Contract(
-        [timed(), waits], {waits.schedule: events(waits.schedule, 1)}, fails=frozenset({for_events_fails})
+        [timed(), waits], {waits.schedule: events(waits.schedule, 1)}, fails=frozenset({failing})
     )
     work(contract, ME, turn_s=0.0)
-    assert [start.event is None for start in contract.started] == [for_events_fails]
+    assert [start.event is None for start in contract.started] == [failing is ScheduleKind.EVENT]
 
 
 def test_events_that_cannot_be_read_stop_no_other_schedule() -> None:
