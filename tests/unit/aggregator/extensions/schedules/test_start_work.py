@@ -300,7 +300,7 @@ def test_future_or_unaffordable_occurrence_costs_no_request() -> None:
 # ── Strangers ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.parametrize("failing", ScheduleKind)
+@pytest.mark.parametrize("failing", [ScheduleKind.TIMED, ScheduleKind.EVENT])
 def test_a_list_that_cannot_be_read_stops_no_schedule_of_the_other_kind(failing: ScheduleKind) -> None:
     waits = for_events(numbered(1))
     contract = Contract(
