@@ -128,7 +128,7 @@ def check_relayers(relayers: Relayers, chain_id: int) -> Relayers:
     if len(relayers.listed) > MAX_RELAYERS:
         raise invalid_config_error(
             f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers.listed)}: choose them with "
-            f"`hourglass gas limit --chain {chain_id} --relayer`."
+            f"`hourglass gas limit ETHER --relayer ADDRESS --chain {chain_id}`."
         )
     return relayers
 

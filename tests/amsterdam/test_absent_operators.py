@@ -138,7 +138,7 @@ async def test_a_keeper_acts_while_operators_are_absent_and_all_are_paid(
             )
             assert await status_of(execution) == ""
             execution.absent = operators[30:42]
-            assert "hourglass gas cover --max-gas" in await status_of(execution)
+            assert "hourglass gas cover TARGET --max-gas GAS --chain" in await status_of(execution)
 
             with patch.object(
                 Execution, "_certify", partialmethod(Execution._certify, absent=operators[50:60])

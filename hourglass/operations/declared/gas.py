@@ -380,7 +380,7 @@ class _GasPlanner:
             return former
         aggregators = await source.aggregators()
         label = f"The gas deposit on chain {self._chain_id}"
-        remedy = f"To change its relayers, use `hourglass gas limit --chain {self._chain_id} --relayer`."
+        remedy = f"To change its relayers, use `hourglass gas limit ETHER --relayer ADDRESS --chain {self._chain_id}`."
         if others := [relayer for relayer in former.listed if relayer not in aggregators]:
             self.plan.notes.append(
                 f"{label} also pays accounts that are not aggregators: {format_addresses(others)}. {remedy}"

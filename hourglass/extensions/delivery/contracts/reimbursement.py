@@ -151,7 +151,7 @@ def advise_higher_max_gas(chain_id: int) -> str:
     """Return the remedy for a call that needs more gas than a deposit pays for."""
     return (
         "The deposit's owner can raise its cap for one call with "
-        f"`hourglass gas cover --max-gas GAS --chain {chain_id}`."
+        f"`hourglass gas cover TARGET --max-gas GAS --chain {chain_id}`."
     )
 
 
@@ -167,7 +167,8 @@ def evaluate_terms(
     if account.relayers and relayer not in account.relayers:
         return Offer(
             f"The gas deposit does not pay the relayer {relayer}. Its owner can list it with "
-            f"`hourglass gas limit --chain {chain_id}`."
+            f"`hourglass gas limit ETHER --relayer {relayer} --chain {chain_id}`, with a further `--relayer` "
+            "for each account that should stay listed."
         )
     if not account.available:
         return Offer("The gas deposit is empty apart from its reserves, or its daily limit is reached.")

@@ -420,7 +420,7 @@ def test_losing_a_race_for_the_deposit_delays_the_next_update_only_briefly() -> 
     ("changes", "words"),
     [
         ({"relayers": (CREATOR,)}, "the relayer"),
-        ({"relayers": (CREATOR,)}, "`hourglass gas limit --chain 8453`"),
+        ({"relayers": (CREATOR,)}, f"`hourglass gas limit ETHER --relayer {STRANGER} --chain 8453`"),
         ({"available": 0}, "is empty"),
         ({"max_gas_price": 10}, "cap of"),
     ],
