@@ -23,6 +23,7 @@ from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.schedules.occurrences import count_peak_starts
 from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
 from hourglass.workflow.streams.series import (
     alarm_plan_of,
@@ -119,15 +120,19 @@ class MonthlyCosts:
 
 
 def estimate_month(
-    definition: WorkflowDefinition, schedules: Sequence[Schedule], tariff: Tariff
+    definition: WorkflowDefinition, schedules: Sequence[Schedule], tariff: Tariff, *, at_peak: bool = False
 ) -> MonthlyCosts | None:
-    """Return the cost of the workflow's time-based schedules, or None if it has none."""
+    """Return the cost of the workflow's time-based schedules, or None if it has none.
+
+    With `at_peak`, every day of the month is as busy as each schedule's busiest day.
+    """
     if not schedules:
         return None
     phases = definition.phases
     actions = find_actions(definition)
     routine = [index for index in range(len(phases)) if index not in {*actions, *definition.fallbacks}]
-    executions = sum(_count_executions(schedule, idle_duration_s(definition)) for schedule in schedules)
+    count = _count_peak_executions if at_peak else _count_executions
+    executions = sum(count(schedule, idle_duration_s(definition)) for schedule in schedules)
     fixed = sum((_phase_cost(definition, index, tariff) for index in routine), Cost(tariff.start_gas()))
     streams = [phases[index] for index in routine if phases[index].is_stream]
     ticking = sum((_stream_cost(stream, tariff) for stream in streams), Cost())
@@ -179,12 +184,31 @@ def _always_waits(phase: PhaseDefinition) -> bool:
 
 def _count_executions(schedule: Schedule, duration_s: int) -> float:
     """Return a month's executions, if each takes this long."""
-    occurrences = occurrences_per_day(schedule) * MONTH_DAYS
+    return min(_count_started(schedule, occurrences_per_day(schedule), duration_s), schedule.runs)
+
+
+def _count_peak_executions(schedule: Schedule, duration_s: int) -> float:
+    """Return the executions of a month in which every day is the schedule's busiest."""
+    executions = _count_started(schedule, count_peak_day(schedule), duration_s)
+    if schedule.cron is not None and duration_s > DAY_S:
+        # A day bears only its own ticks of the executions that run at once.
+        executions = min(executions, count_peak_starts(schedule, duration_s) * MONTH_S / duration_s)
+    return min(executions, schedule.runs * MONTH_DAYS)
+
+
+def count_peak_day(schedule: Schedule) -> float:
+    """Return the occurrences of a cron's busiest day, or the daily rate of an interval, which has no bursts."""
+    return occurrences_per_day(schedule) if schedule.cron is None else count_peak_starts(schedule, DAY_S)
+
+
+def _count_started(schedule: Schedule, per_day: float, duration_s: int) -> float:
+    """Return the occurrences of a month that the schedule's overlap policy starts."""
+    occurrences = per_day * MONTH_DAYS
     if occurrences and schedule.overlap is not Overlap.START:
         gap_s = MONTH_S / occurrences
         is_waiting = schedule.overlap is Overlap.WAIT
         occurrences = MONTH_S / max(gap_s, duration_s if is_waiting else ceil(duration_s / gap_s) * gap_s)
-    return min(occurrences, schedule.runs)
+    return occurrences
 
 
 def idle_duration_s(definition: WorkflowDefinition) -> int:

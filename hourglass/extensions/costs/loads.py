@@ -14,6 +14,7 @@ from hourglass.extensions.costs.executions import (
     MONTH_DAYS,
     Cost,
     Tariff,
+    count_peak_day,
     estimate_execution,
     estimate_month,
     idle_duration_s,
@@ -22,7 +23,7 @@ from hourglass.workflow.authoring.start_rules import StartRule, list_timings, sc
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.occurrences import count_peak_starts
 from hourglass.workflow.schedules.runway import SPARE_ACTIONS
-from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, ScheduleKind, occurrences_per_day
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, ScheduleKind
 from hourglass.workflow.streams.series import alarm_plan_of, interval_of
 
 if TYPE_CHECKING:
@@ -72,6 +73,8 @@ class Load:
 
     definition: WorkflowDefinition
     idle_day: Cost
+    peak_day: Cost
+    """The idle day on which the schedules start the most executions. `idle_day` is the average."""
     idle_starts: float
     action: Cost
     busy_actions: float
@@ -95,19 +98,22 @@ class Load:
         terms = tariff.terms
         assert terms is not None, "only an AtCostVault has budgets"
         month = estimate_month(definition, schedules, tariff)
+        peak_month = estimate_month(definition, schedules, tariff, at_peak=True)
         execution = estimate_execution(definition, tariff, bool(service.event_schedules))
         idle = Cost()
+        peak = Cost()
         starts = 0.0
         action = Cost()
         busy = 0.0
-        if month is not None:
+        if month is not None and peak_month is not None:
             idle = month.idle.times(1 / MONTH_DAYS)
+            peak = peak_month.idle.times(1 / MONTH_DAYS)
             starts = month.executions / MONTH_DAYS
             action = month.action or Cost()
             gaps_s = [interval_of(phase) for phase in definition.phases if alarm_plan_of(phase)]
             most = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
-            busy = sum(min(most, occurrences_per_day(schedule)) for schedule in schedules)
-            busy = busy if gaps_s else max(busy, starts)
+            busy = sum(min(most, count_peak_day(schedule)) for schedule in schedules)
+            busy = busy if gaps_s else max(busy, peak_month.executions / MONTH_DAYS)
         duration_s = idle_duration_s(definition)
         concurrent = _count_overlapping(schedules, duration_s)
         # A lock counts only on the day of its start, but a late start can cross midnight.
@@ -131,6 +137,7 @@ class Load:
         return cls(
             definition,
             idle,
+            peak,
             starts,
             action,
             busy,

@@ -210,8 +210,8 @@ def forecast(
     dear, spike = (Pricing(tariff, fee, refunded_tip(fee), True) for fee in (base_fee_wei, spike_fee_wei))
     idle_day = sum(now.charge(load, load.idle_day) for load in loads)
     headroom = max(map(now.headroom, loads))
-    busy_day = sum(dear.charge(load, load.idle_day + load.action.times(load.busy_actions)) for load in loads)
-    spike_day = sum(dear.charge(load, load.idle_day) for load in loads)
+    busy_day = sum(dear.charge(load, load.peak_day + load.action.times(load.busy_actions)) for load in loads)
+    spike_day = sum(dear.charge(load, load.peak_day) for load in loads)
     spike_day += max(spike.charge(load, load.whole_execution) for load in loads)
     advised = max(
         round(busy_day * ADVICE_MARGIN) + headroom,
@@ -230,9 +230,8 @@ def forecast(
         # The amount for a spike already allows for absent operators.
         busy_wei = round(costs.busy_day_wei(dear.gas_price) * ADVICE_MARGIN)
         gas_limit += max(busy_wei, costs.least_wei(spike.gas_price))
-    # Nothing is spent before an idle day's first start, unless the day has several.
-    idle_starts = sum(load.idle_starts for load in loads)
-    least_uncapped_budget = max(headroom + (idle_day if idle_starts else 0), now.running(loads))
+    peak_day = sum(now.charge(load, load.peak_day) for load in loads)
+    least_uncapped_budget = max(headroom + peak_day, now.running(loads))
     return Forecast(
         base_fee_wei,
         idle_day,

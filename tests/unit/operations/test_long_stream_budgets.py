@@ -103,6 +103,42 @@ def test_the_least_balance_and_the_budgets_let_a_crons_burst_run(
     assert budget_warnings(outlook, None) == []
 
 
+def predict_job(cron: str, overlap: str, base_fee_wei: int) -> Forecast:
+    workflow = Workflow("job", operator_set=1, threshold="66.67%")
+    workflow.every(cron, overlap=overlap)
+
+    @workflow.immediate(timeout="1m")
+    async def value(ctx: Context) -> int:
+        return 1
+
+    return forecast([Service.of(workflow)], Tariff.at_cost(TERMS), base_fee_wei)
+
+
+@pytest.mark.parametrize("base_fee_wei", [ASSUMED_BASE_FEE_WEI, 10**10])
+@pytest.mark.parametrize(
+    ("cron", "daily", "overlap"),
+    [
+        ("*/5 * * * 1", "*/5 * * * *", "start"),
+        ("*/5 * 1 * *", "*/5 * * * *", "skip"),
+        ("0 9-17 * * 1", "0 9-17 * * *", "wait"),
+        ("0 9-11 1 1 *", "0 9-11 * * *", "start"),
+    ],
+)
+def test_the_budgets_pay_for_a_day_on_which_the_cron_matches(
+    cron: str, daily: str, overlap: str, base_fee_wei: int
+) -> None:
+    outlook = predict_job(cron, overlap, base_fee_wei)
+    every_day = predict_job(daily, overlap, base_fee_wei)
+    assert outlook.advised_budget >= every_day.advised_budget >= every_day.idle_day
+    assert outlook.least_budget == every_day.least_budget
+    assert outlook.least_budget >= every_day.idle_day > 6 * outlook.idle_day
+
+
+def test_a_weekly_crons_long_stream_does_not_count_whole_on_one_day() -> None:
+    outlook = predict(price_stream(6 * DAY_S, "0 0 * * 1", "start"))
+    assert outlook.least_budget < outlook.starts[0].lock // 2
+
+
 def test_a_six_day_stream_with_a_short_overlap_needs_a_budget_for_one_lock() -> None:
     outlook = predict(price_stream(6 * DAY_S + 120, "6d", "start"))
     (start,) = outlook.starts
