@@ -312,7 +312,7 @@ class FeePlanner:
         part = await Part.read(site, vault, scope.registered)
         if part.own or budget:
             text = f"Set the daily budget in the fee vault {vault.address} to 0, so that it pays for nothing."
-            self._add(text, partial(part.clear, 0))
+            self._add(text, partial(part.write, 0, 0))
 
     async def _plan_giving_up(self, part: Part, continuing: Sequence[Sequence[str]]) -> None:
         """Give up the closed projects' part, unless their locks still count against the vault's daily bound."""

@@ -11,13 +11,13 @@ from hourglass.operations.insurance.executions import find_buyer_accounts
 from hourglass.operations.pay.credit import AnyVault, find_vaults
 from hourglass.operations.pay.locks import VaultLock, find_locks
 from hourglass.operations.payer import Payer
-from hourglass.operations.releases.history import events_since, read_latest_workflow_ids
+from hourglass.operations.releases.history import events_since
 from hourglass.operations.running_executions import recent_versions
 from hourglass.operations.schedules.history import find_end_block
 from hourglass.operations.schedules.owned import OwnedAccount, find_owned_accounts
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
-from hourglass.workflow.identifiers import Address, ChainTime
+from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime
 from hourglass.workflow.release import release_of
 from hourglass.workflow.schedules.terms import DAY_S
 
@@ -93,7 +93,13 @@ class Scope:
 
 async def read_registered(payer: Payer) -> dict[str, RegisteredWorkflow]:
     """Return the latest version of each workflow that the payer has registered. Raises ChainError."""
-    latest = await read_latest_workflow_ids(payer.chain, payer.address, payer.progress)
+    topics = None, [payer.address.rjust(WORD_BYTES, b"\0")]
+    events = events_since(payer.chain, ChainTime(0), "WorkflowRegistered", topics, payer.progress)
+    latest = {
+        logged.event.name: logged.event.workflow_id
+        async for logged in events
+        if isinstance(logged.event, WorkflowRegistered)
+    }
     return {name: version for name, id_ in latest.items() if (version := await payer.chain.workflow(id_))}
 
 

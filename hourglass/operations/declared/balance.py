@@ -54,6 +54,8 @@ class Part:
     balance: int
     unmoved: int = 0
     """The project's share of `limit` that only a replaced vault records. See `with_unmoved_projects`."""
+    recorded_in: Sequence[AtCostVault] = ()
+    """The replaced vaults in which `with_unmoved_projects` has found a record of this project, latest first."""
 
     @classmethod
     async def read(cls, site: DeploymentSite, at: AtCostVault | GasDeposits, names: Iterable[str]) -> "Part":
@@ -86,10 +88,11 @@ class Part:
         recorded = self.own + self.others
         if not isinstance(self.contract, AtCostVault) or not 0 < recorded < self.limit:
             return self
-        payer = self.site.target
-        history = PayerHistory(self.contract, payer.address)
-        unmoved, others = await history.find_unmoved_parts(self.keys, self.limit - recorded, payer.progress)
-        return replace(self, others=self.others + others, unmoved=unmoved)
+        history = PayerHistory(self.contract, self.site.target.address)
+        parts = await history.find_unmoved_parts(self.keys, self.limit - recorded)
+        return replace(
+            self, others=self.others + parts.others, unmoved=parts.own, recorded_in=parts.recorded_in
+        )
 
     @property
     def share(self) -> int:
@@ -154,20 +157,14 @@ class Part:
             limit = self.limit
             reason = ", as before, because another service has no recorded part"
         text = f"Give up the project's part of the {self.label}, which then pays {ETHER.format_amount(limit)} a day"
-        step = Step(self.site.target.chain.chain_id, f"{text}{reason}.", partial(self.clear, limit))
+        step = Step(self.site.target.chain.chain_id, f"{text}{reason}.", partial(self._clear, limit))
         return [step] if self.share else []
 
-    async def clear(self, limit: int) -> None:
-        """Remove the project's record, also from the replaced vaults, and set the account's limit."""
+    async def _clear(self, limit: int) -> None:
         payer = self.site.target
-        if isinstance(self.contract, AtCostVault):
-            # The old records go first, so that a repeated command cannot subtract the share twice.
-            for replaced in reversed(
-                await PayerHistory(self.contract, payer.address).list_recording(self.keys)
-            ):
-                await payer.send(
-                    replaced.build_set_part_call(self.keys, 0, await replaced.budget(payer.address))
-                )
+        # The old records go first, so that a repeated command cannot subtract the share twice.
+        for replaced in reversed(self.recorded_in):
+            await payer.send(replaced.build_set_part_call(self.keys, 0, await replaced.budget(payer.address)))
         await self.write(0, limit)
 
 

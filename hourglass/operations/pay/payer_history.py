@@ -9,8 +9,6 @@ from dataclasses import dataclass
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault_switch import SPONSORED
 from hourglass.common.keccak import keccak
-from hourglass.operations.progress import Progress
-from hourglass.operations.releases.history import read_latest_workflow_ids
 from hourglass.workflow.identifiers import Address
 
 
@@ -24,6 +22,16 @@ async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool
     first = await vault.chain.start_block()
     last = (await vault.chain.head()).number
     return bool([entry async for entry in vault.events(event, first, last, *indexed)])
+
+
+@dataclass(frozen=True, slots=True)
+class UnmovedParts:
+    """The shares of the current budget that only replaced vaults record, in wei."""
+
+    own: int
+    others: int
+    recorded_in: Sequence[AtCostVault]
+    """The replaced vaults that record the project's own part, latest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,64 +88,29 @@ class PayerHistory:
                 break
         return False
 
-    async def list_recording(self, keys: Sequence[bytes]) -> list[AtCostVault]:
-        """Return the replaced vaults that record a part under these keys, latest first."""
-        replaced = await self.current.find_replaced()
-        return [vault for vault in replaced if (await vault.part_of(self.owner, keys))[0]]
+    async def find_unmoved_parts(self, keys: Sequence[bytes], unrecorded: int) -> UnmovedParts:
+        """Return the unmoved shares of the project with these keys, and of all others.
 
-    async def find_unmoved_parts(
-        self, keys: Sequence[bytes], unrecorded: int, progress: Progress
-    ) -> tuple[int, int]:
-        """Return the parts that only replaced vaults record: that of the project with these keys, and all others.
-
-        Each project counts once, with its latest record. Together, the parts are at most `unrecorded`, which is the
-        current budget without the current vault's parts.
+        Together, the shares are at most `unrecorded`, which is the current budget without the current vault's parts.
+        Totals cannot tell a moved or closed project from an unmoved one, so every record counts within that limit.
+        This searches no logs, because a stop and a top-up must work while an endpoint rejects log queries.
         """
-        replaced = await self.current.find_replaced()
-        # Vaults before the first record explain nothing, so their logs need no search.
-        while replaced and not await self._read_total(replaced[-1]):
-            replaced.pop()
-        if not replaced:
-            return 0, 0
-        latest_own, total = await self.current.part_of(self.owner, keys)
-        sharing = [self.current] if total > latest_own else []
+        current_own, _ = await self.current.part_of(self.owner, keys)
         room = unrecorded
         unmoved_own = 0
         unmoved_others = 0
-        async for vault in self._select_used(replaced):
+        recorded_in = []
+        for vault in await self.current.find_replaced():
             own, total = await vault.part_of(self.owner, keys)
-            budget = await vault.budget(self.owner)
-            if not budget and not total:
-                break  # The last service was closed here.
-            if not latest_own:
-                latest_own = own
+            if own:
+                recorded_in.append(vault)
+            if not current_own and not unmoved_own:
                 unmoved_own = min(own, room)
-            if total > own:
-                moved = await self._sum_moved_parts(vault, sharing, keys, progress)
-                unmoved_others += min(total - own - moved, room)
-                sharing.append(vault)
+            unmoved_others += min(total - own, room)
             # An earlier vault's records can explain only what this vault had left unrecorded too.
-            if budget:
+            if budget := await vault.budget(self.owner):
                 room = max(0, min(room, budget - total))
-        return unmoved_own, min(unmoved_others, unrecorded - unmoved_own)
-
-    async def _sum_moved_parts(
-        self, vault: AtCostVault, later: Sequence[AtCostVault], own_keys: Sequence[bytes], progress: Progress
-    ) -> int:
-        """Return the parts in `vault` of the other projects that a later vault records too."""
-        if not later:
-            return 0
-        # A vault cannot list its keys, so they come from the account's registered workflows.
-        chain = vault.chain
-        names = await read_latest_workflow_ids(chain, self.owner, progress)
-        moved_keys = [
-            key
-            for name in names
-            if (key := part_key(chain.state_machine, name)) not in own_keys
-            and any([(await successor.part_of(self.owner, [key]))[0] for successor in later])
-        ]
-        moved, _ = await vault.part_of(self.owner, moved_keys)
-        return moved
+        return UnmovedParts(unmoved_own, min(unmoved_others, unrecorded - unmoved_own), tuple(recorded_in))
 
     async def _select_used(self, vaults: Sequence[AtCostVault]) -> AsyncIterator[AtCostVault]:
         """Yield the vaults in which the account has a part, or has had a budget above zero."""

@@ -17,7 +17,7 @@ from hourglass.releases.text import quoted
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowRegistered
-from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, WorkflowId
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
 from hourglass.workflow.release import release_of
 
 MIN_PREFIX_DIGITS = 8
@@ -196,18 +196,6 @@ async def events_since(
         progress.advance(start - first, last + 1 - first)
         for logged in events:
             yield logged
-
-
-async def read_latest_workflow_ids(
-    chain: EvmChain, creator: Address, progress: Progress
-) -> dict[str, WorkflowId]:
-    """Return the ID of the latest version of each of a creator's workflows, by name. Raises ChainError."""
-    topics = None, [creator.rjust(WORD_BYTES, b"\0")]
-    return {
-        logged.event.name: logged.event.workflow_id
-        async for logged in events_since(chain, ChainTime(0), "WorkflowRegistered", topics, progress)
-        if isinstance(logged.event, WorkflowRegistered)
-    }
 
 
 def short_digest(digest: bytes) -> str:

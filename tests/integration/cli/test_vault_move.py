@@ -21,8 +21,11 @@ from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.reading.event_reader import EventReader
+from hourglass.errors import ChainError
 from hourglass.operations.payer import Payer
 from hourglass.operations.timelocked import send_as_owner
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 pytestmark = pytest.mark.processes
@@ -187,6 +190,32 @@ async def test_a_safes_batch_prepares_the_next_vault_only_with_yes(author: Autho
     async with connect(author) as payer:
         account = await AtCostVault(payer.chain, switch.new).account(safe)
     assert (account.balance, account.budget) == (ETHER, ETHER)
+
+
+async def test_a_stop_after_a_switch_needs_no_log_search(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def publish_both() -> None:
+        for declare in (declare_keeper, declare_second_project):
+            declare(author, per_day="1 ether")
+            await author.publish()
+
+    await install_vault(author, RELEASE_0_9_0)
+    await publish_both()
+    switch = await Switch.deploy(author)
+    await switch.advance()
+    await publish_both()
+    await switch.advance(DELAY_S)
+    await said(author, "fees", "deposit", "0", "--per-day", "3", "--vault", str(switch.new))
+
+    async def refuse(_reader: object, query: dict[str, object]) -> None:
+        raise ChainError(Reason.ENDPOINT_REFUSED, f"The plan's quota for log queries is spent: {query}")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(EventReader, "_get_logs", refuse)
+        await said(author, "fees", "deposit", "0", "--per-day", "0")
+    async with connect(author) as payer:
+        assert await AtCostVault(payer.chain, switch.new).budget(payer.address) == 0
 
 
 async def test_a_stop_and_a_revocation_survive_the_switch(author: Author) -> None:

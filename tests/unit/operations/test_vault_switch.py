@@ -23,9 +23,9 @@ from hourglass.operations.declared import vault_move
 from hourglass.operations.declared.balance import BalancePlanner, Part
 from hourglass.operations.declared.plan import BalanceTerms, Plan
 from hourglass.operations.feeds.site import DeploymentSite
-from hourglass.operations.pay import payer_history, prepared_vault
+from hourglass.operations.pay import prepared_vault
 from hourglass.operations.pay.credit import allow_spender, deposit_to_balance
-from hourglass.operations.pay.payer_history import PayerHistory
+from hourglass.operations.pay.payer_history import PayerHistory, part_key
 from hourglass.operations.progress import Progress
 from hourglass.operations.project.funding_settings import Budget
 from hourglass.operations.review.exposure import Exposure
@@ -162,7 +162,6 @@ class World:
         for module, name in product((vault_move, prepared_vault), ("find_successor", "find_next_vault")):
             monkeypatch.setattr(module, name, returning(self.new))
         monkeypatch.setattr(prepared_vault, "search_events", search)
-        monkeypatch.setattr(payer_history, "read_latest_workflow_ids", returning(PROJECTS))
         monkeypatch.setattr(AtCostVault, "current", returning(self.old))
         monkeypatch.setattr(FeeVault, "find_or_raise", returning(self.old))
         self.reset()
@@ -612,30 +611,52 @@ async def test_a_stop_that_was_repeated_between_two_switches_stays_a_stop(
     assert (plan.balance.balance, plan.balance.limit) == (0, 0)
 
 
-async def test_projects_that_were_all_closed_between_two_switches_claim_no_share(
-    world: World, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("budget", "limit"), [(2, 1), (3, 2), (6, 5), (20, 5)])
+async def test_a_closed_projects_old_part_keeps_only_spare_budget_and_needs_no_log_search(
+    world: World, monkeypatch: pytest.MonkeyPatch, budget: int, limit: int
 ) -> None:
     third = switch_twice(world, monkeypatch)
+    monkeypatch.setattr(MemoryVault, "events", None)
     await (await world.read_part(world.old, "second")).write(4, 4)
     await (await world.read_part(world.new, "second")).write(4, 4)
     await (await world.read_part(world.new, "second")).write(0, 0)
-    # The only project has a part of 2, and its owner has raised the budget by hand.
-    await (await world.read_part(third, "first")).write(2, 6)
-    await (await world.read_shared_part(third, "first")).top_up(0, 1)
-    assert third.per_day == 1
-
-
-@pytest.mark.parametrize(("latest", "limit"), [("second", 5), ("third", 9)], ids=["moved", "new"])
-async def test_each_other_project_counts_once_after_two_switches(
-    world: World, monkeypatch: pytest.MonkeyPatch, latest: str, limit: int
-) -> None:
-    """Both cases have the same totals in every vault."""
-    third = switch_twice(world, monkeypatch)
-    for vault, other in ((world.old, "second"), (world.new, "second"), (third, latest)):
-        await (await world.read_part(vault, "first")).write(2, 20)
-        await (await world.read_part(vault, other)).write(4, 20)
+    # The only project has a part of 2, and its owner has added the rest by hand.
+    await (await world.read_part(third, "first")).write(2, budget)
     await (await world.read_shared_part(third, "first")).top_up(0, 1)
     assert third.per_day == limit
+
+
+@pytest.mark.parametrize("latest", ["second", "third"], ids=["moved", "new"])
+@pytest.mark.parametrize(("budget", "limit"), [(6, 5), (10, 9), (20, 13)])
+async def test_a_project_in_several_vaults_counts_again_only_within_the_budget(
+    world: World, monkeypatch: pytest.MonkeyPatch, latest: str, budget: int, limit: int
+) -> None:
+    """A moved project and a new project leave the same totals in every vault."""
+    third = switch_twice(world, monkeypatch)
+    for vault, other in ((world.old, "second"), (world.new, "second"), (third, latest)):
+        await (await world.read_part(vault, "first")).write(2, budget)
+        await (await world.read_part(vault, other)).write(4, budget)
+    await (await world.read_shared_part(third, "first")).top_up(0, 1)
+    assert third.per_day == limit
+
+
+async def test_closing_one_project_keeps_another_projects_share(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    third = switch_twice(world, monkeypatch)
+    for name, share in (("first", 1), ("second", 2), ("third", 4)):
+        await (await world.read_part(world.old, name)).write(share, 7)
+    await (await world.read_part(world.new, "first")).write(1, 7)
+    await (await world.read_part(third, "second")).write(2, 7)
+    # The owner stops the replaced vault from paying.
+    await world.payer.send(world.new.build_set_budget_call(0))
+    assert (await world.read_shared_part(third, "third")).share == 4
+    (step,) = await (await world.read_shared_part(third, "first")).give_up([["second"], ["third"]])
+    assert step.apply is not None
+    await step.apply()
+    assert third.per_day == 6
+    await (await world.read_shared_part(third, "second")).top_up(0, 2)
+    assert third.per_day == 6, "the running project `third` still needs its 4"
 
 
 @dataclass(slots=True)
@@ -667,8 +688,10 @@ async def make_choice(world: World, vault: MemoryVault, choices: Choices, draw: 
         await world.payer.send(vault.build_set_budget_call(choices.budget))
     elif command == "set part" and is_open:
         choices.shares[name] = draw.randint(1, 9)
-        choices.spare = 0
         await (await world.read_shared_part(vault, name)).top_up(0, choices.shares[name])
+        kept = vault.per_day - sum(choices.shares.values())
+        assert 0 <= kept <= choices.spare
+        choices.spare = kept
     elif command == "close" and is_open:
         del choices.shares[name]
         await close_project(world, vault, choices, name)
@@ -682,7 +705,7 @@ async def make_choice(world: World, vault: MemoryVault, choices: Choices, draw: 
 async def close_project(world: World, vault: MemoryVault, choices: Choices, name: str) -> None:
     if not choices.shares:
         choices.spare = 0
-        await (await world.read_part(vault, *PROJECTS)).clear(0)
+        await (await world.read_part(vault, *PROJECTS)).write(0, 0)
         return
     (step,) = await (await world.read_shared_part(vault, name)).give_up([other] for other in choices.shares)
     assert step.apply is not None
@@ -690,6 +713,28 @@ async def close_project(world: World, vault: MemoryVault, choices: Choices, name
     # Shares carry over only into a vault that records a part, so a remaining project is published.
     other, share = next(iter(choices.shares.items()))
     await (await world.read_part(vault, other)).write(share, vault.per_day)
+
+
+def sum_outdated_parts(vaults: Sequence[MemoryVault], choices: Choices, name: str) -> int:
+    """Return a project's recorded parts, without the latest part of a running project."""
+    recorded = sum(vault.parts.get(part_key(MACHINE, name), 0) for vault in vaults)
+    return recorded - choices.shares.get(name, 0)
+
+
+async def check_shares(world: World, vault: MemoryVault, choices: Choices, seed: int) -> None:
+    """Check that a running project's share is exact, and that only outdated parts keep spare budget."""
+    vaults = [world.old, world.new] + [vault] * (vault.address == THIRD)
+    outdated = {name: sum_outdated_parts(vaults, choices, name) for name in PROJECTS}
+    for name in PROJECTS:
+        part = await world.read_shared_part(vault, name)
+        excess = part.share + part.others - sum(choices.shares.values())
+        most = sum(outdated.values())
+        if name in choices.shares:
+            assert part.share == choices.shares[name], seed
+            most -= outdated[name]
+        else:
+            assert part.share <= outdated[name], seed
+        assert 0 <= excess <= min(choices.spare, most), seed
 
 
 async def test_generated_histories_over_three_vaults_keep_the_latest_choices(
@@ -715,10 +760,7 @@ async def test_generated_histories_over_three_vaults_keep_the_latest_choices(
                 if not vault.per_day:
                     continue
                 assert vault.per_day == choices.budget, seed
-                for name in PROJECTS:
-                    part = await world.read_shared_part(vault, name)
-                    share = choices.shares.get(name, 0)
-                    assert (part.share, part.others) == (share, sum(choices.shares.values()) - share), seed
+                await check_shares(world, vault, choices, seed)
 
 
 async def test_a_plan_names_the_carried_limit_and_needs_no_new_consent_once_it_is_set(
