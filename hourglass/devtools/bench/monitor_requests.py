@@ -246,8 +246,11 @@ class VirtualNodes:
 
     async def count_requests(self, seconds: int) -> dict[str, Any]:
         """Return a row with the aggregator's requests while the monitors are quiet."""
+        # Without a round trip, each job's timer would stay at the very instant of a block, and the order of the two
+        # would decide for the whole run whether the job shares the watcher's reads.
+        endpoint = self.connect(ROUND_TRIP_S)
         with patch.object(forecasts, "MAX_AGE_S", inf):
-            async with self.run(endpoint := self.connect(), self.connect()) as ready:
+            async with self.run(endpoint, self.connect()) as ready:
                 await asyncio.sleep(_warm_up_s(len(self.workflows)))
                 before = endpoint.requests
                 sent = await self._count_transactions()
