@@ -3,10 +3,8 @@
 Each command imports its benchmark lazily, because together the benchmarks import almost the whole package.
 """
 
-import asyncio
 import logging
-from collections.abc import Coroutine
-from importlib import import_module
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -23,6 +21,7 @@ from hourglass.workflow.streams.observation_limits import keys_that_fit
 app = typer.Typer()
 ACTION_COLUMNS = "gas per action", "with one absent", "gas with real nodes", "blocks from tick to effect"
 
+Rows = list[dict[str, Any]]
 Operators = Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")]
 SetSizes = Annotated[str, typer.Option(help="Comma-separated operator set sizes.")]
 Against = Annotated[
@@ -39,8 +38,10 @@ def certify(
     output: Output = Format.table,
 ) -> None:
     """Compare optimistic aggregate verification of N signatures with verifying each signature individually."""
+    from hourglass.devtools.bench.certify import measure
+
     sizes = _parse_int_list(operators, "--operators")
-    _show(output, "Certify", "Signing and certifying", "certify", sizes)
+    _show(output, "Certify", "Signing and certifying", lambda: measure(sizes))
 
 
 @app.command()
@@ -54,15 +55,14 @@ def peers(
     Both methods process the same attestations. The upstream aggregator makes two contract calls per attestation and
     verifies each signature individually.
     """
+    from hourglass.devtools.bench.peers import COMPARED, measure_peers
+
     sizes = _parse_int_list(operators, "--operators")
-    title = _import_benchmark("certify").COMPARED
     _show(
         output,
-        title.format(runs=runs),
+        COMPARED.format(runs=runs),
         "Building certificates with both methods",
-        "peers.measure_peers",
-        sizes,
-        runs,
+        lambda: measure_peers(sizes, runs),
     )
 
 
@@ -73,7 +73,9 @@ def phase(
     output: Output = Format.table,
 ) -> None:
     """Measure the latency of each step of a phase on a local network, from PhaseStarted to the mined result."""
-    _show(output, "From PhaseStarted", "Running phases on a local network", "phase", operators, runs)
+    from hourglass.devtools.bench.phase import measure
+
+    _show(output, "From PhaseStarted", "Running phases on a local network", lambda: measure(operators, runs))
 
 
 @app.command()
@@ -83,7 +85,9 @@ def releases(
     output: Output = Format.table,
 ) -> None:
     """Measure the time from publishing a release to a ready quorum, and an agent's memory for idle releases."""
-    _show(output, "Releases", "Publishing releases on a local network", "releases", operators, count)
+    from hourglass.devtools.bench.releases import measure
+
+    _show(output, "Releases", "Publishing releases on a local network", lambda: measure(operators, count))
 
 
 @app.command()
@@ -93,14 +97,14 @@ def answers(
     output: Output = Format.table,
 ) -> None:
     """Measure an aggregator's latency from PhaseStarted to calldata when all operators respond immediately."""
+    from hourglass.devtools.bench.answers import measure_answers
+
     sizes = _parse_int_list(operators, "--operators")
     _show(
         output,
         "From PhaseStarted to calldata",
         "Processing attestations",
-        "answers.measure_answers",
-        sizes,
-        runs,
+        lambda: measure_answers(sizes, runs),
     )
 
 
@@ -128,8 +132,14 @@ def throughput(
     output: Output = Format.table,
 ) -> None:
     """Measure phases per second and CPU time per phase, using concurrent executions of three IMMEDIATE phases."""
-    options = operators, aggregators, executions, at_once, turns, against, stacks, block_time
-    _show(output, "Throughput", "Running executions on a local network", "throughput", *options)
+    from hourglass.devtools.bench.throughput import measure
+
+    _show(
+        output,
+        "Throughput",
+        "Running executions on a local network",
+        lambda: measure(operators, aggregators, executions, at_once, turns, against, stacks, block_time),
+    )
 
 
 @app.command()
@@ -140,15 +150,14 @@ def blocks(
     output: Output = Format.table,
 ) -> None:
     """Measure the blocks and gas that sequential phases take, with and without speculative execution."""
+    from hourglass.devtools.bench.blocks import measure_blocks
+
     title = f"{phases} IMMEDIATE phases in a row, a block every {block_time} s"
     _show(
         output,
         title,
         "Running phases on a chain with slow blocks",
-        "blocks.measure_blocks",
-        block_time,
-        phases,
-        runs,
+        lambda: measure_blocks(block_time, phases, runs),
     )
 
 
@@ -161,14 +170,14 @@ def delivery(
     output: Output = Format.table,
 ) -> None:
     """Measure the delay from a certified result to its delivery to a consumer contract, on a local network."""
+    from hourglass.devtools.bench.delivery import measure_delivery
+
     block_times = [int(parse_seconds(text, whole=True)) for text in blocks.split(",")]
     _show(
         output,
         "Deliveries",
         "Delivering results on a local network",
-        "delivery.measure_delivery",
-        block_times,
-        runs,
+        lambda: measure_delivery(block_times, runs),
     )
 
 
@@ -274,20 +283,20 @@ def stream(
     local = "Streaming on a local network"
     virtual = "Streaming on virtual time"
     if load is not None:
-        _show(output, "Overload", local, "overload", _parse_int_list(load, "--load"), capacity, *common)
+        from hourglass.devtools.bench import overload
+
+        loads = _parse_int_list(load, "--load")
+        _show(output, "Overload", local, lambda: overload.measure(loads, capacity, *common))
     elif set_sizes is not None:
         sizes = _parse_int_list(set_sizes, "--set-sizes", 2)
-        _show(output, "One tick", virtual, "large_sets", sizes, seconds)
+        from hourglass.devtools.bench import large_sets
+
+        _show(output, "One tick", virtual, lambda: large_sets.measure(sizes, seconds))
     elif interval is not None:
-        _show(
-            output,
-            "Monitors",
-            local,
-            "monitors.measure_monitors",
-            _parse_int_list(streams, "--streams"),
-            interval,
-            *common,
-        )
+        from hourglass.devtools.bench.monitors import measure_monitors
+
+        counts = _parse_int_list(streams, "--streams")
+        _show(output, "Monitors", local, lambda: measure_monitors(counts, interval, *common))
     elif network_delay is not None:
         trips_ms = sorted(_parse_int_list(network_delay, "--network-delay", 0))
         if len(trips_ms) > 2 or trips_ms[-1] > 2_000:
@@ -299,9 +308,9 @@ def stream(
                 f"With {absent} of {operators} operators absent, there is no quorum.", param_hint="--absent"
             )
         agents_s = trips_ms[0] / 1_000, trips_ms[-1] / 1_000
-        _show(
-            output, "Streams", virtual, "stream_distance.measure_stream", agents_s, operators, absent, seconds
-        )
+        from hourglass.devtools.bench.stream_distance import measure_stream
+
+        _show(output, "Streams", virtual, lambda: measure_stream(agents_s, operators, absent, seconds))
     elif keys is not None:
         sizes = _parse_int_list(keys, "--keys")
         room = keys_that_fit(operators, has_tolerance=True)
@@ -310,14 +319,19 @@ def stream(
                 f"{operators} operators have room for 1 to {room} keys.", param_hint="--keys"
             )
         if readers is None:
-            _show(output, "Streams", local, "stream.measure_keyed", sizes, *common)
+            from hourglass.devtools.bench.stream import measure_keyed
+
+            _show(output, "Streams", local, lambda: measure_keyed(sizes, *common))
         else:
-            _show(output, "Streams", local, "stream.measure_readers", readers, max(sizes), *common)
+            from hourglass.devtools.bench.stream import measure_readers
+
+            _show(output, "Streams", local, lambda: measure_readers(readers, max(sizes), *common))
     else:
-        bench = _import_benchmark("stream")
-        rows = _run_benchmark(local, bench.measure(_parse_int_list(streams, "--streams"), *common))
+        from hourglass.devtools.bench.stream import measure, memory_rows
+
+        rows = _run_benchmark(local, measure(_parse_int_list(streams, "--streams"), *common))
         with show_progress(virtual):
-            rows += bench.memory_rows(ticks)
+            rows += memory_rows(ticks)
         print_rows(output, "Streams", rows)
 
 
@@ -330,7 +344,14 @@ def console(
     output: Output = Format.table,
 ) -> None:
     """Measure the web console's response times on an aggregator with a large execution history."""
-    _show(output, f"Pages with {executions:,} executions", "Requesting pages", "console", executions, visits)
+    from hourglass.devtools.bench.console import measure
+
+    _show(
+        output,
+        f"Pages with {executions:,} executions",
+        "Requesting pages",
+        lambda: measure(executions, visits),
+    )
 
 
 @app.command()
@@ -353,8 +374,11 @@ def memory(
     Memory is sampled after 1,000 executions, at each further power of ten, and at the end. A node's figure counts its
     Python objects; the process figure also includes the interpreter, libraries and the in-memory chain.
     """
-    steps = _import_benchmark("figures").powers_of_ten_to(executions)
-    _show(output, "Memory", "Simulating executions", "memory", steps, worked)
+    from hourglass.devtools.bench.figures import powers_of_ten_to
+    from hourglass.devtools.bench.memory import measure
+
+    steps = powers_of_ten_to(executions)
+    _show(output, "Memory", "Simulating executions", lambda: measure(steps, worked))
 
 
 @app.command()
@@ -390,32 +414,31 @@ def gas(
     --networks mainnet`: at --gas-price, and at base fees from 0.05 to 100 gwei. Earnings that are still too
     small for a payout a week after the month are listed as `waited`. A base fee above 1 gwei then falls to 0.5 gwei.
     """
-    rows = _run_benchmark(
-        "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
-    )
+    from hourglass.devtools.bench import guard_gas, monthly_gas, own_tables
+    from hourglass.devtools.bench.gas import measure
+
+    rows = _run_benchmark("Sending transactions on a local chain", measure(contracts))
     floods = []
     refreshes = []
     months = []
     by_base_fee = []
     if contracts is None:
-        guard = _import_benchmark("guard_gas")
-        rows += _run_benchmark("Playing the depeg guard's events", guard.measure())
-        floods = _run_benchmark("Spending the depeg guard's day on false alarms", guard.measure_flood())
-        monthly = _import_benchmark("monthly_gas")
+        rows += _run_benchmark("Playing the depeg guard's events", guard_gas.measure())
+        floods = _run_benchmark("Spending the depeg guard's day on false alarms", guard_gas.measure_flood())
         price_wei = round(gas_price * 10**9)
         refreshes = _run_benchmark(
-            "Refreshing and handing over operator tables", _import_benchmark("own_tables").measure(price_wei)
+            "Refreshing and handing over operator tables", own_tables.measure(price_wei)
         )
-        months = _run_benchmark("Playing a month of each template", monthly.measure(price_wei))
-        for gwei in monthly.BASE_FEES_GWEI:
+        months = _run_benchmark("Playing a month of each template", monthly_gas.measure(price_wei))
+        for gwei in monthly_gas.BASE_FEES_GWEI:
             by_base_fee += _run_benchmark(
-                f"Playing them at a base fee of {gwei} gwei", monthly.measure_range(gwei)
+                f"Playing them at a base fee of {gwei} gwei", monthly_gas.measure_range(gwei)
             )
         (keeper,) = (month for month in months if month["template"] == "keeper")
         keeper |= _run_benchmark(
-            "Playing the keeper without an operator", monthly.measure_absence(price_wei)
+            "Playing the keeper without an operator", monthly_gas.measure_absence(price_wei)
         )[0]
-        keeper |= _run_benchmark("Running the keeper on real nodes", monthly.measure_action_blocks())[0]
+        keeper |= _run_benchmark("Running the keeper on real nodes", monthly_gas.measure_action_blocks())[0]
     if output is Format.json:
         for month in months:
             month["by base fee"] = [row for row in by_base_fee if row["template"] == month["template"]]
@@ -443,8 +466,10 @@ def overhead(
     output: Output = Format.table,
 ) -> None:
     """Measure the overhead of metrics and tracing by running the same phases with and without them."""
+    from hourglass.devtools.bench.overhead import measure_overhead
+
     label = "Running phases alternately on two networks"
-    _show(output, "Monitoring overhead", label, "overhead.measure_overhead", operators, runs)
+    _show(output, "Monitoring overhead", label, lambda: measure_overhead(operators, runs))
 
 
 @app.command()
@@ -459,7 +484,9 @@ def endpoints(
     output: Output = Format.table,
 ) -> None:
     """Compare an aggregator that polls for new blocks with an aggregator that subscribes over WebSocket."""
-    _show(output, "New blocks", "Comparing polling with a subscription", "endpoints", seconds, runs)
+    from hourglass.devtools.bench.endpoints import measure
+
+    _show(output, "New blocks", "Comparing polling with a subscription", lambda: measure(seconds, runs))
 
 
 @app.command()
@@ -483,26 +510,24 @@ def rpc(
     Production nodes run on virtual time. A local chain serves their contract calls; blocks are simulated.
     """
     if keeper:
+        from hourglass.devtools.bench.monitor_requests import measure_keeper
+
         _show(
             output,
             "A keeper's RPC requests",
             "Running a keeper on virtual time",
-            "monitor_requests.measure_keeper",
-            hours,
+            lambda: measure_keeper(hours),
         )
     elif monitors is None:
-        _show(output, "RPC requests", "Running idle nodes on virtual time", "rpc", hours)
+        from hourglass.devtools.bench.rpc import measure
+
+        _show(output, "RPC requests", "Running idle nodes on virtual time", lambda: measure(hours))
     else:
         counts = _parse_int_list(monitors, "--monitors")
         title = "An aggregator's RPC requests"
-        _show(
-            output,
-            title,
-            "Running monitors on virtual time",
-            "monitor_requests.measure_monitors",
-            counts,
-            hours,
-        )
+        from hourglass.devtools.bench.monitor_requests import measure_monitors
+
+        _show(output, title, "Running monitors on virtual time", lambda: measure_monitors(counts, hours))
 
 
 @app.command()
@@ -515,8 +540,10 @@ def start(
     Startup ends when the aggregator sends its first request for a new phase. Time is virtual: each RPC request takes 50
     ms.
     """
+    from hourglass.devtools.bench.start import measure
+
     title = f"From start to the first phase, after {blocks:,} blocks"
-    _show(output, title, "Starting an aggregator on a long chain", "start", blocks)
+    _show(output, title, "Starting an aggregator on a long chain", lambda: measure(blocks))
 
 
 @app.command()
@@ -526,7 +553,9 @@ def commands(
     output: Output = Format.table,
 ) -> None:
     """Measure the CPU time of read-only CLI commands and of the nodes' start-up, against a local network."""
-    _show(output, "Commands", "Running commands", "commands", runs, against)
+    from hourglass.devtools.bench.commands import measure
+
+    _show(output, "Commands", "Running commands", lambda: measure(runs, against))
 
 
 @app.command()
@@ -536,7 +565,9 @@ def sandbox(
     output: Output = Format.table,
 ) -> None:
     """Compare the start time and the CPU time per call of confined and unconfined handler processes."""
-    _show(output, f"Median of {runs} runs", "Calling handlers", "sandbox", calls, runs)
+    from hourglass.devtools.bench.sandbox import measure
+
+    _show(output, f"Median of {runs} runs", "Calling handlers", lambda: measure(calls, runs))
 
 
 def _parse_int_list(text: str, option: str, minimum: int = 1) -> list[int]:
@@ -547,26 +578,21 @@ def _parse_int_list(text: str, option: str, minimum: int = 1) -> list[int]:
     return [int(number) for number in numbers]
 
 
-def _import_benchmark(name: str) -> Any:
-    return import_module(f"hourglass.devtools.bench.{name}")
-
-
-def _show(output: Format, title: str, progress_label: str, benchmark: str, *arguments: object) -> None:
-    """Print the rows of `module.function`, by default `measure`. On virtual time, it runs its own event loop."""
-    module, _, function = benchmark.partition(".")
+def _show(
+    output: Format, title: str, progress_label: str, measure: Callable[[], Rows | Coroutine[Any, Any, Rows]]
+) -> None:
+    """Print a benchmark's rows. One on virtual time runs its own event loop, and returns them directly."""
     set_up_logs(logging.ERROR)
     with show_progress(progress_label):
-        result = getattr(_import_benchmark(module), function or "measure")(*arguments)
-        rows = _run_benchmark(progress_label, result) if asyncio.iscoroutine(result) else result
+        result = measure()
+        rows = _run_benchmark(progress_label, result) if isinstance(result, Coroutine) else result
     print_rows(output, title, rows)
 
 
-def _run_benchmark(
-    progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
-) -> list[dict[str, Any]]:
+def _run_benchmark(progress_label: str, benchmark: Coroutine[Any, Any, Rows]) -> Rows:
     """Run a benchmark and return its rows. On a termination signal, shut down its networks before exiting."""
     set_up_logs(logging.ERROR)  # Unconfigured, the logger would print debug lines among the results.
-    rows: list[dict[str, Any]] = []
+    rows: Rows = []
 
     async def work() -> None:
         rows.extend(await benchmark)
