@@ -242,7 +242,11 @@ class _Flow:
             if name in MUTATORS:
                 self._assign(call.func.value, passed)
         target = self._resolved(call.func)
-        if name == "_show" and self.names["__package__"] == BENCH:  # prints the benchmark that it names
+        is_benchmark = name == "_show" and self.names["__package__"] == BENCH
+        if is_benchmark and isinstance(call.args[3], ast.Lambda):
+            self.printed |= _nested("printed", self.keys(call.args[3].body))
+            return NO_KEYS
+        if is_benchmark:  # Release 0.9.0 names the benchmark in a string.
             module, _, function = ast.literal_eval(call.args[3]).partition(".")
             measure = getattr(importlib.import_module(f"{BENCH}.{module}"), function or "measure")
             self.printed |= _nested("printed", self._enter(measure, [], {}))
