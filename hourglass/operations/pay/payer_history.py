@@ -3,8 +3,9 @@
 A switch of vaults undoes no choice. An account can skip a vault, so the latest vault that holds a choice decides.
 """
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault_switch import SPONSORED
@@ -19,9 +20,13 @@ def part_key(state_machine: Address, workflow: str) -> bytes:
 
 async def has_emitted(vault: AtCostVault, event: str, *indexed: Address) -> bool:
     """Return True if the vault has ever emitted this event, which tells a limit of zero from none."""
+    return bool(await _read_all_events(vault, event, *indexed))
+
+
+async def _read_all_events(vault: AtCostVault, event: str, *indexed: Address) -> list[Any]:
     first = await vault.chain.start_block()
     last = (await vault.chain.head()).number
-    return bool([entry async for entry in vault.events(event, first, last, *indexed)])
+    return [entry async for entry in vault.events(event, first, last, *indexed)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +86,10 @@ class PayerHistory:
         replaced = await self.current.find_replaced()
         if all(vault.has_overdraft for vault in replaced):
             return False
-        async for vault in self._select_used(replaced):
+        for vault in replaced:
+            is_used = await self._read_total(vault) or await self._has_had_budget(vault)
+            if not is_used:
+                continue
             if not vault.has_overdraft:
                 return True
             if await vault.budget(self.owner) not in (0, budget):
@@ -112,12 +120,6 @@ class PayerHistory:
                 room = max(0, min(room, budget - total))
         return UnmovedParts(unmoved_own, min(unmoved_others, unrecorded - unmoved_own), tuple(recorded_in))
 
-    async def _select_used(self, vaults: Sequence[AtCostVault]) -> AsyncIterator[AtCostVault]:
-        """Yield the vaults in which the account has a part, or has had a budget above zero."""
-        for vault in vaults:
-            if await self._read_total(vault) or await self._has_had_budget(vault):
-                yield vault
-
     async def _read_total(self, vault: AtCostVault) -> int:
         _, total = await vault.part_of(self.owner, ())
         return total
@@ -125,6 +127,4 @@ class PayerHistory:
     async def _has_had_budget(self, vault: AtCostVault) -> bool:
         if await vault.budget(self.owner):
             return True
-        first = await vault.chain.start_block()
-        last = (await vault.chain.head()).number
-        return any([event["perDay"] async for event in vault.events("BudgetSet", first, last, self.owner)])
+        return any(event["perDay"] for event in await _read_all_events(vault, "BudgetSet", self.owner))
