@@ -70,7 +70,7 @@ from hourglass.testing.memory_settings import agent_settings, aggregator_setting
 def build_agent(
     world: SimulatedNetwork, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool
 ) -> SimulatedNode:
-    """Build an operator's node, without starting it. Each restart connects it anew, and keeps its disk."""
+    """Build an operator's node, without starting it. Each restart connects it again, and keeps its disk."""
     name = f"agent {index}"
     is_committed = _is_committed_to_judge(world.seed, index)
     if is_committed:

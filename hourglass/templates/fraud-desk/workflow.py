@@ -34,7 +34,8 @@ async def locate_event(ctx: Context, sender: str) -> tuple[int, int]:
         age_s = min(2 * min_age_s + 300, (min_age_s + max_age_s) // 2)
         transfers = await ctx.chain.events(TOKEN, TRANSFER, sender, MIXER, within=age_s)
         if matches := [log for log in transfers if log.transaction_hash == ctx.event.transaction_hash]:
-            block, max_age_s = matches[0].block, age_s
+            block = matches[0].block
+            max_age_s = age_s
         else:
             min_age_s = age_s
     if block is None:
