@@ -9,7 +9,7 @@ from dataclasses import astuple, dataclass
 from functools import cache
 from math import ceil
 from operator import add
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 from hourglass.chain.fees.measured_gas import AT_COST_RESULT, AT_COST_STREAM, SPONSORED_START
 from hourglass.chain.fees.terms import Terms
@@ -119,43 +119,84 @@ class MonthlyCosts:
     """The part of the idle gas that settles and refunds streams."""
 
 
-def estimate_month(
-    definition: WorkflowDefinition, schedules: Sequence[Schedule], tariff: Tariff, *, at_peak: bool = False
-) -> MonthlyCosts | None:
-    """Return the cost of the workflow's time-based schedules, or None if it has none.
+@dataclass(frozen=True, slots=True)
+class TimerCosts:
+    """The costs of a workflow's time-based schedules, before their executions are counted."""
 
-    With `at_peak`, every day of the month is as busy as each schedule's busiest day.
-    """
+    schedules: Sequence[Schedule]
+    duration_s: int
+    """The duration of an idle execution."""
+    fixed: Cost
+    """The start and the results of an idle execution."""
+    ticking: Cost
+    """The streams of an idle execution."""
+    heartbeats: Cost
+    """A month of the feeds' heartbeats."""
+    action: Cost | None
+    """See `MonthlyCosts.action`."""
+
+    @classmethod
+    def of(cls, definition: WorkflowDefinition, schedules: Sequence[Schedule], tariff: Tariff) -> Self:
+        """Return the costs of a workflow with these schedules."""
+        phases = definition.phases
+        actions = find_actions(definition)
+        routine = [index for index in range(len(phases)) if index not in {*actions, *definition.fallbacks}]
+        fixed = sum((_phase_cost(definition, index, tariff) for index in routine), Cost(tariff.start_gas()))
+        streams = [phases[index] for index in routine if phases[index].is_stream]
+        ticking = sum((_stream_cost(stream, tariff) for stream in streams), Cost())
+
+        heartbeats = Cost()
+        action = sum((_phase_cost(definition, index, tariff) for index in actions), Cost())
+        if any(map(alarm_plan_of, phases)) or is_watcher(definition):
+            # An alarm or a condition that holds ends the execution, so another one starts.
+            action += fixed + Cost(_closing_gas(tariff))
+        for stream in streams:
+            rule = decode_continuous_metadata(stream.metadata).deliver_when
+            if sends_calls(stream):
+                action += Cost(ACTION.gas, forwarder_gas=ACTION.gas)
+            # A rule without `deliver_to` is for a feed that the project file declares.
+            elif stream.consumer is not None or (rule and not stream.remote_consumers):
+                update_gas = FEED_UPDATE.gas_at_prices(tariff.storage)
+                update = Cost(update_gas, feed_gas=update_gas)
+                action += update
+                if rule:
+                    updates = len(schedules) * sum(MONTH_S / age_s for age_s in rule.heartbeats_s)
+                    heartbeats += update.times(updates)
+        return cls(
+            schedules=schedules,
+            duration_s=idle_duration_s(definition),
+            fixed=fixed,
+            ticking=ticking,
+            heartbeats=heartbeats,
+            action=action if action.gas else None,
+        )
+
+    def estimate_average_month(self) -> MonthlyCosts:
+        """Return the cost of a month of average days."""
+        executions = sum(_count_executions(schedule, self.duration_s) for schedule in self.schedules)
+        return self._price_month(executions)
+
+    def estimate_peak_month(self) -> MonthlyCosts:
+        """Return the cost of a month in which every day is as busy as each schedule's busiest day."""
+        executions = sum(_count_peak_executions(schedule, self.duration_s) for schedule in self.schedules)
+        return self._price_month(executions)
+
+    def _price_month(self, executions: float) -> MonthlyCosts:
+        return MonthlyCosts(
+            executions=round(executions),
+            idle=(self.fixed + self.ticking).times(executions) + self.heartbeats,
+            action=self.action,
+            settlement_gas=self.ticking.times(executions).gas,
+        )
+
+
+def estimate_month(
+    definition: WorkflowDefinition, schedules: Sequence[Schedule], tariff: Tariff
+) -> MonthlyCosts | None:
+    """Return the cost of the workflow's time-based schedules, or None if it has none."""
     if not schedules:
         return None
-    phases = definition.phases
-    actions = find_actions(definition)
-    routine = [index for index in range(len(phases)) if index not in {*actions, *definition.fallbacks}]
-    count = _count_peak_executions if at_peak else _count_executions
-    executions = sum(count(schedule, idle_duration_s(definition)) for schedule in schedules)
-    fixed = sum((_phase_cost(definition, index, tariff) for index in routine), Cost(tariff.start_gas()))
-    streams = [phases[index] for index in routine if phases[index].is_stream]
-    ticking = sum((_stream_cost(stream, tariff) for stream in streams), Cost())
-    idle = (fixed + ticking).times(executions)
-
-    action = sum((_phase_cost(definition, index, tariff) for index in actions), Cost())
-    if any(map(alarm_plan_of, phases)) or is_watcher(definition):
-        # An alarm or a condition that holds ends the execution, so another one starts.
-        action += fixed + Cost(_closing_gas(tariff))
-    for stream in streams:
-        rule = decode_continuous_metadata(stream.metadata).deliver_when
-        if sends_calls(stream):
-            action += Cost(ACTION.gas, forwarder_gas=ACTION.gas)
-        # A rule without `deliver_to` is for a feed that the project file declares.
-        elif stream.consumer is not None or (rule and not stream.remote_consumers):
-            update_gas = FEED_UPDATE.gas_at_prices(tariff.storage)
-            update = Cost(update_gas, feed_gas=update_gas)
-            action += update
-            if rule:
-                idle += update.times(len(schedules) * sum(MONTH_S / age_s for age_s in rule.heartbeats_s))
-    return MonthlyCosts(
-        round(executions), idle, action if action.gas else None, ticking.times(executions).gas
-    )
+    return TimerCosts.of(definition, schedules, tariff).estimate_average_month()
 
 
 def estimate_execution(definition: WorkflowDefinition, tariff: Tariff, is_for_event: bool = False) -> Cost:

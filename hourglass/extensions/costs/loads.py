@@ -4,19 +4,25 @@ The rules for a start follow `VaultStarts._check`.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import ceil
 from typing import TYPE_CHECKING, assert_never
 
-from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, MAX_BUDGETS_PER_DAY
+from hourglass.chain.fees.terms import (
+    LOCKED_RESULT_GAS,
+    LOCKED_START_GAS,
+    MARGIN_GAS,
+    MAX_BUDGETS_PER_DAY,
+    Terms,
+)
 from hourglass.chain.transactions.pricing import HIGHEST_REFUNDED_TIP_WEI, LOWEST_REFUNDED_TIP_WEI
 from hourglass.extensions.costs.executions import (
     MONTH_DAYS,
     Cost,
     Tariff,
+    TimerCosts,
     count_peak_day,
     estimate_execution,
-    estimate_month,
     idle_duration_s,
 )
 from hourglass.workflow.authoring.start_rules import StartRule, list_timings, schedule_kind_of
@@ -97,57 +103,81 @@ class Load:
         schedules = service.schedules
         terms = tariff.terms
         assert terms is not None, "only an AtCostVault has budgets"
-        month = estimate_month(definition, schedules, tariff)
-        peak_month = estimate_month(definition, schedules, tariff, at_peak=True)
+        timers = _TimerLoad.of(service, tariff)
         execution = estimate_execution(definition, tariff, bool(service.event_schedules))
-        idle = Cost()
-        peak = Cost()
-        starts = 0.0
-        action = Cost()
-        busy = 0.0
-        if month is not None and peak_month is not None:
-            idle = month.idle.times(1 / MONTH_DAYS)
-            peak = peak_month.idle.times(1 / MONTH_DAYS)
-            starts = month.executions / MONTH_DAYS
-            action = month.action or Cost()
-            gaps_s = [interval_of(phase) for phase in definition.phases if alarm_plan_of(phase)]
-            most = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
-            busy = sum(min(most, count_peak_day(schedule)) for schedule in schedules)
-            busy = busy if gaps_s else max(busy, peak_month.executions / MONTH_DAYS)
+        on_demand = _count_on_demand_sources(service)
         duration_s = idle_duration_s(definition)
-        concurrent = _count_overlapping(schedules, duration_s)
-        # A lock counts only on the day of its start, but a late start can cross midnight.
-        day_locks = _count_overlapping(schedules, min(duration_s, DAY_S))
-        if service.event_schedules or not schedules:
-            events = BUSY_DAY_STARTS * max(1, service.event_schedules)
-            action = execution
-            busy = busy + events
-            concurrent += max(1, service.event_schedules)
-            day_locks += max(1, service.event_schedules)
         phase_fees = tariff.phase_fee * len(definition.phases)
-        day_fees = phase_fees
-        for phase in definition.phases:
-            if phase.is_stream:
-                interval_s = interval_of(phase)
-                attempts = max(phase.options.max_attempts, 1)
-                ticks = min(ceil(phase.timeout_s / interval_s) * attempts, ceil(DAY_S / interval_s))
-                day_fees += ticks * terms.tick_price(interval_s)
-        locked_fees = phase_fees + terms.most_tick_fees(definition)
-        whole = Cost(execution.gas, phase_fees, execution.results, execution.deliveries)
         return cls(
-            definition,
-            idle,
-            peak,
-            starts,
-            action,
-            busy,
-            execution,
-            whole,
-            concurrent,
-            day_locks,
-            locked_fees,
-            day_fees,
+            definition=definition,
+            idle_day=timers.idle_day,
+            peak_day=timers.peak_day,
+            idle_starts=timers.idle_starts,
+            action=execution if on_demand else timers.action,
+            busy_actions=timers.busy_actions + on_demand * BUSY_DAY_STARTS,
+            execution=execution,
+            whole_execution=Cost(
+                gas=execution.gas, fee=phase_fees, results=execution.results, deliveries=execution.deliveries
+            ),
+            concurrent=_count_overlapping(schedules, duration_s) + on_demand,
+            # A lock counts only on the day of its start, but a late start can cross midnight.
+            day_locks=_count_overlapping(schedules, min(duration_s, DAY_S)) + on_demand,
+            locked_fees=phase_fees + terms.most_tick_fees(definition),
+            day_fees=phase_fees + _sum_day_tick_fees(definition, terms),
         )
+
+
+@dataclass(frozen=True, slots=True)
+class _TimerLoad:
+    """The part of a `Load` that time-based schedules cause. The fields have the same meanings."""
+
+    idle_day: Cost = field(default_factory=Cost)
+    peak_day: Cost = field(default_factory=Cost)
+    idle_starts: float = 0.0
+    action: Cost = field(default_factory=Cost)
+    busy_actions: float = 0.0
+
+    @classmethod
+    def of(cls, service: Service, tariff: Tariff) -> "_TimerLoad":
+        if not service.schedules:
+            return cls()
+        costs = TimerCosts.of(service.definition, service.schedules, tariff)
+        month = costs.estimate_average_month()
+        peak_month = costs.estimate_peak_month()
+        return cls(
+            idle_day=month.idle.times(1 / MONTH_DAYS),
+            peak_day=peak_month.idle.times(1 / MONTH_DAYS),
+            idle_starts=month.executions / MONTH_DAYS,
+            action=costs.action or Cost(),
+            busy_actions=_count_busy_actions(service, peak_month.executions / MONTH_DAYS),
+        )
+
+
+def _count_busy_actions(service: Service, peak_starts: float) -> float:
+    """Return the timers' actions on a busy day. Without an alarm, each of that day's `peak_starts` can act."""
+    gaps_s = [interval_of(phase) for phase in service.definition.phases if alarm_plan_of(phase)]
+    most_per_schedule = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
+    actions = sum(min(most_per_schedule, count_peak_day(schedule)) for schedule in service.schedules)
+    return actions if gaps_s else max(actions, peak_starts)
+
+
+def _count_on_demand_sources(service: Service) -> int:
+    """Return the number of event schedules, or 1 for the manual starts of a service without any schedule."""
+    if service.event_schedules or service.schedules:
+        return service.event_schedules
+    return 1
+
+
+def _sum_day_tick_fees(definition: WorkflowDefinition, terms: Terms) -> int:
+    """Return the most that one execution's ticks can cost in a day."""
+    fees = 0
+    for phase in definition.phases:
+        if phase.is_stream:
+            interval_s = interval_of(phase)
+            attempts = max(phase.options.max_attempts, 1)
+            ticks = min(ceil(phase.timeout_s / interval_s) * attempts, ceil(DAY_S / interval_s))
+            fees += ticks * terms.tick_price(interval_s)
+    return fees
 
 
 def _count_overlapping(schedules: Sequence[Schedule], window_s: int) -> int:
