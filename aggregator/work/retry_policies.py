@@ -28,3 +28,18 @@ VAULT_RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=3_600.0)
 """For the fee vault's recounts, refunds and payouts."""
 EARLIER_VAULT_RETRY_POLICY = RetryPolicy(initial_backoff_s=3.0, max_backoff_s=300.0)
 """For the settlements and refunds of earlier vaults."""
+
+POLICIES = (
+    SESSION_RETRY_POLICY,
+    TIMEOUT_RETRY_POLICY,
+    FEED_RETRY_POLICY,
+    SCHEDULE_RETRY_POLICY,
+    PAYMENT_RETRY_POLICY,
+    RENEWAL_RETRY_POLICY,
+    TABLE_RETRY_POLICY,
+    VAULT_RETRY_POLICY,
+    EARLIER_VAULT_RETRY_POLICY,
+)
+"""Every policy of this module. A test fails if a policy is missing."""
+LONGEST_BACKOFF_S = max(policy.max_backoff_s for policy in POLICIES)
+"""The longest backoff of this module's policies."""

@@ -4,17 +4,12 @@ from dataclasses import dataclass, field
 from math import inf
 
 from aggregator.extensions.delivery.jobs.retry_policy import BASE_POLICY
-from aggregator.work import retry_policies
-from aggregator.work.retries import RetryPolicy
+from aggregator.work.retry_policies import LONGEST_BACKOFF_S
 from hourglass.testing.life.units import MINUTE
 
 RECOVERY_S = 15 * MINUTE
 """The time that a service gets after any obstacle, for an attempt that must first time out."""
-MAX_BACKOFF_S = max(
-    policy.max_backoff_s
-    for policy in (BASE_POLICY, *vars(retry_policies).values())
-    if isinstance(policy, RetryPolicy)
-)
+MAX_BACKOFF_S = max(LONGEST_BACKOFF_S, BASE_POLICY.max_backoff_s)
 """The longest backoff of the aggregator's retry policies.
 
 Nodes double their waits, so a service also gets as long as the obstacle has lasted, up to this limit.

@@ -2,10 +2,13 @@
 
 import ast
 from dataclasses import fields
+from types import ModuleType
 
 import pytest
 from support.folders import ROOT
 
+from aggregator.extensions.delivery.jobs import retry_policy as delivery_policies
+from aggregator.work import retry_policies
 from aggregator.work.retries import RetryPolicy, RetryState
 
 OWNER = "aggregator/work/retries.py"
@@ -58,6 +61,25 @@ def test_policies_are_defined_only_in_the_files_that_the_recipe_names() -> None:
     assert set(read_sources(" RetryPolicy(", "=RetryPolicy(", "(RetryPolicy(")) == POLICY_HOMES
     architecture = (ROOT / "docs" / "architecture.md").read_text("utf-8")
     assert all(home in architecture for home in POLICY_HOMES)
+
+
+def find_policies(module: ModuleType) -> dict[str, RetryPolicy]:
+    return {name: value for name, value in vars(module).items() if isinstance(value, RetryPolicy)}
+
+
+def test_the_longest_backoff_counts_every_policy() -> None:
+    policies = find_policies(retry_policies)
+    # Two policies can have equal numbers, so this compares identities.
+    listed = set(map(id, retry_policies.POLICIES))
+    missing = [name for name, policy in policies.items() if id(policy) not in listed]
+    assert not missing, "Add the policy to `POLICIES` in aggregator/work/retry_policies.py."
+    assert max(policy.max_backoff_s for policy in policies.values()) == retry_policies.LONGEST_BACKOFF_S
+
+
+def test_deliveries_have_only_the_policy_for_which_a_life_waits() -> None:
+    assert list(find_policies(delivery_policies)) == ["BASE_POLICY"], (
+        "Add the policy to `MAX_BACKOFF_S` in hourglass/testing/life/obstacles.py."
+    )
 
 
 def test_rejections_back_off_after_the_steady_attempts() -> None:
