@@ -4,7 +4,7 @@ A switch of vaults undoes no choice. An account can skip a vault, so the latest 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -39,16 +39,17 @@ class UnmovedParts:
     """The replaced vaults that record the project's own part, latest first."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class PayerHistory:
     """One account's choices before `current` became the vault. Amounts are in wei, and methods may raise ChainError."""
 
     current: AtCostVault
     owner: Address
+    _replaced: Sequence[AtCostVault] | None = field(default=None, init=False, repr=False, compare=False)
 
     async def find_spender_limit(self, spender: Address) -> int | None:
         """Return a spender's latest daily limit: `SPONSORED`, 0 if it was revoked, or None if none was ever set."""
-        for vault in await self.current.find_replaced():
+        for vault in await self._open_replaced():
             if await vault.sponsors(self.owner, spender):
                 return SPONSORED
             allowance = await vault.allowance(self.owner, spender)
@@ -60,7 +61,7 @@ class PayerHistory:
 
     async def is_stopped(self) -> bool:
         """Return True if the latest budget in a replaced vault was zero, and the current vault has had no other."""
-        for vault in await self.current.find_replaced():
+        for vault in await self._open_replaced():
             if await vault.budget(self.owner):
                 return False
             if await has_emitted(vault, "BudgetSet", self.owner):
@@ -72,7 +73,7 @@ class PayerHistory:
 
         That tells a stop from the closing of the last service, which also leaves no budget.
         """
-        for vault in await self.current.find_replaced():
+        for vault in await self._open_replaced():
             if await self._read_total(vault) or any(
                 [await vault.sponsors(self.owner, schedule) for schedule in schedules]
             ):
@@ -83,7 +84,7 @@ class PayerHistory:
 
     async def is_budget_of_0_8(self, budget: int) -> bool:
         """Return True if the account used the vault of 0.8.0, and later vaults have only passed this budget on."""
-        replaced = await self.current.find_replaced()
+        replaced = await self._open_replaced()
         if all(vault.has_overdraft for vault in replaced):
             return False
         for vault in replaced:
@@ -108,7 +109,7 @@ class PayerHistory:
         unmoved_own = 0
         unmoved_others = 0
         recorded_in = []
-        for vault in await self.current.find_replaced():
+        for vault in await self._open_replaced():
             own, total = await vault.part_of(self.owner, keys)
             if own:
                 recorded_in.append(vault)
@@ -119,6 +120,12 @@ class PayerHistory:
             if budget := await vault.budget(self.owner):
                 room = max(0, min(room, budget - total))
         return UnmovedParts(unmoved_own, min(unmoved_others, unrecorded - unmoved_own), tuple(recorded_in))
+
+    async def _open_replaced(self) -> Sequence[AtCostVault]:
+        """Return the replaced vaults, latest first. Only the first call opens them, and their state is not cached."""
+        if self._replaced is None:
+            self._replaced = await self.current.find_replaced()
+        return self._replaced
 
     async def _read_total(self, vault: AtCostVault) -> int:
         _, total = await vault.part_of(self.owner, ())

@@ -763,6 +763,28 @@ async def test_generated_histories_over_three_vaults_keep_the_latest_choices(
                 await check_shares(world, vault, choices, seed)
 
 
+async def test_a_history_opens_each_replaced_vault_once_and_reads_its_latest_state(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    history = PayerHistory(switch_twice(world, monkeypatch), OWNER)
+    open_vault = AtCostVault.at
+    opened = []
+
+    async def at(chain: Any, address: Address) -> AtCostVault | None:
+        opened.append(address)
+        return await open_vault(chain, address)
+
+    monkeypatch.setattr(AtCostVault, "at", at)
+    assert not await history.is_stopped()
+    assert await history.has_open_services([SCHEDULE])
+    assert not await history.is_budget_of_0_8(ETHER)
+    assert (await history.find_unmoved_parts([], ETHER)).others == 0
+    assert await history.find_spender_limit(DELIVERIES) == SPONSORED
+    world.new.limits[DELIVERIES] = 7
+    assert await history.find_spender_limit(DELIVERIES) == 7
+    assert opened == [NEW, OLD]
+
+
 async def test_a_plan_names_the_carried_limit_and_needs_no_new_consent_once_it_is_set(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
