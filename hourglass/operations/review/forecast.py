@@ -134,6 +134,8 @@ class Forecast:
     base_fee_wei: int
     idle_day: int
     """The balance's average spending on a day without actions."""
+    peak_day: int
+    """The balance's spending without actions on the schedules' busiest day."""
     action: int
     """The extra cost of an alarm, an event or a manual execution. Zero if every day costs the same."""
     headroom: int
@@ -177,13 +179,13 @@ class Forecast:
         return sum(limit // self.event_start for limit in self.event_limits)
 
     def actions_per_day(self, budget: int) -> int | None:
-        """Return the actions that a budget allows in a day, or None if the services have no actions."""
+        """Return the actions that a budget allows on the schedules' busiest day, or None if there are no actions."""
         if not self.action:
             return None
         if budget < self.least_budget:
             return 0
         # The last action needs only its start to pass, but the watcher's next start must pass too.
-        actions = max(0, budget - self.idle_day - self.headroom) // self.action
+        actions = max(0, budget - self.peak_day - self.headroom) // self.action
         events = self.events_per_day
         return min(actions, events) if self.acts_only_on_events and events is not None else actions
 
@@ -235,6 +237,7 @@ def forecast(
     return Forecast(
         base_fee_wei,
         idle_day,
+        peak_day,
         max(now.charge(load, load.action) for load in loads),
         headroom,
         max(least_uncapped_budget, now.locking(loads)),

@@ -134,6 +134,49 @@ def test_the_budgets_pay_for_a_day_on_which_the_cron_matches(
     assert outlook.least_budget >= every_day.idle_day > 6 * outlook.idle_day
 
 
+def predict_guard(*crons: str) -> Forecast:
+    """Forecast a service for each cron. Each execution checks a price, and acts only if the price is low."""
+    services = []
+    for cron in crons:
+        workflow = Workflow("guard", operator_set=1, threshold="66.67%")
+        workflow.every(cron)
+
+        @workflow.immediate(timeout="1m")
+        async def price(ctx: Context) -> int:
+            return 100
+
+        @workflow.when(price < 97, timeout="1m")
+        async def respond(ctx: Context) -> int:
+            return 1
+
+        services.append(Service.of(workflow))
+    return predict(*services)
+
+
+@pytest.mark.parametrize(
+    ("crons", "daily"),
+    [
+        (["*/5 * 1 * *"], ["*/5 * * * *"]),
+        (["*/5 * * * 1-5"], ["*/5 * * * *"]),
+        (["0 9-17 1 1 *"], ["0 9-17 * * *"]),
+        (["*/5 * 1 * *", "0 9-17 * * 1"], ["*/5 * * * *", "0 9-17 * * *"]),
+    ],
+)
+def test_the_actions_of_a_day_fit_beside_the_starts_of_a_crons_busiest_day(
+    crons: list[str], daily: list[str]
+) -> None:
+    outlook = predict_guard(*crons)
+    every_day = predict_guard(*daily)
+    budget = every_day.idle_day + every_day.headroom + 10 * every_day.action
+    review = FundingReview(outlook, budget=budget)
+    assert review.as_json()["actions per day"] == 10
+    assert "allows about 10 actions a day" in " ".join(review.lines())
+    assert outlook.actions_per_day(budget - 1) == 9
+    # A day's cost and the time that a balance lasts still follow the average.
+    assert int(review.as_json()["idle day"]) < every_day.idle_day
+    assert outlook.days(100 * ETHER) > every_day.days(100 * ETHER)
+
+
 def test_a_weekly_crons_long_stream_does_not_count_whole_on_one_day() -> None:
     outlook = predict(price_stream(6 * DAY_S, "0 0 * * 1", "start"))
     assert outlook.least_budget < outlook.starts[0].lock // 2
