@@ -245,8 +245,8 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_third_
     plan = NetworkPlan((OperatorPlan("operator-1", 100, served),), pace={"turn_s": 1.0})
     async with start_local(plan) as network:
         config = load_network(network.network_file)
-        (row,) = await start_declared_schedules(config, desk, "10")
-        assert row["every"] == "result of oracle: update"
+        (overview,) = await start_declared_schedules(config, desk, "10")
+        assert overview.starts == "result of oracle: update"
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)
             admin, stranger = (

@@ -1,10 +1,10 @@
 """Creates and starts the schedules that a workflow's code declares, on a local network."""
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.sending import open_silent_payer
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.localnet.project.feeds import register_with_feeds
 from hourglass.localnet.project.schedules import restart_workflow_streams, start_schedules
 from hourglass.operations.cancelling import cancel_if_running, find_running
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 async def start_declared_schedules(
     network: NetworkConfig, workflow: Workflow, ether: str, project: "LocalProject | None" = None
-) -> list[dict[str, Any]]:
+) -> list[ScheduleOverview]:
     """Register a workflow with the network file's account, and create the schedules that its code declares.
 
     The project's feeds are connected first, and `ether` is as for `start_schedules`. Raises ConfigError if a feed would
@@ -33,7 +33,7 @@ async def start_declared_schedules(
             feeds = await project.register(payer, workflow)
         folder = None if project is None else project.folder
         created = await start_schedules(account, workflow, ether, folder, feeds)
-        return [schedule_row(schedule.overview) for schedule in created]
+        return [schedule.overview for schedule in created]
 
 
 async def cancel_outdated(network: NetworkConfig, name: str, schedules: Collection[str]) -> list[ExecutionId]:

@@ -3,15 +3,16 @@
 from collections.abc import Mapping
 from datetime import datetime
 from shlex import quote
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, assert_never
 
 from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.plan import DEFAULT_WORKFLOW
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.schedules.terms import parse_uint32_seconds
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind
 
 if TYPE_CHECKING:
+    from hourglass.extensions.schedules.contracts.port import ScheduleOverview
     from hourglass.localnet.local_network import LocalNetwork
     from hourglass.workflow.authoring.workflow import Workflow
 
@@ -39,17 +40,25 @@ def warn(message: str) -> None:
     err.print(message, style="yellow")
 
 
-def describe_timing(every: str) -> str:
-    """Describe in words when a schedule runs. `every` comes from the `every` column of `hourglass schedule list`."""
+def describe_timing(overview: "ScheduleOverview") -> str:
+    """Describe in words when a schedule runs. The overview must have been read from the chain."""
+    match overview.kind:
+        case ScheduleKind.TIMED:
+            assert overview.usage is not None
+            assert overview.usage.timing is not None
+            return _describe_timer(overview.usage.timing)
+        case ScheduleKind.EVENT:
+            return f"with each {overview.starts}"
+        case _:
+            assert_never(overview.kind)
+
+
+def _describe_timer(timing: Schedule) -> str:
     from hourglass.records.verdict_text import format_duration
 
-    if every.startswith(("event of ", "result of ")):
-        return f"with each {every}"
-    return (
-        f"at '{every}' (UTC)"
-        if " " in every
-        else f"every {format_duration(parse_uint32_seconds(every, every))}"
-    )
+    if timing.cron is not None:
+        return f"at '{timing.cron}' (UTC)"
+    return f"every {format_duration(timing.interval_s)}"
 
 
 def print_network_summary(

@@ -112,12 +112,12 @@ async def _create_schedules(
             schedules[spec] = set()
             is_keeper = any(phase.value_type is ACTION for phase in workflow.phases)
             verb = "keeps checking, and restarts" if is_keeper else "runs"
-            for schedule in await start_declared_schedules(
+            for overview in await start_declared_schedules(
                 load_network(network.network_file), workflow, SCHEDULE_DEPOSIT_ETHER, project
             ):
-                schedules[spec].add(schedule["schedule"])
+                schedules[spec].add(str(overview.schedule))
                 descriptions.append(
-                    f"{workflow.name} {verb} {describe_timing(schedule['every'])}, by schedule {schedule['schedule']}."
+                    f"{workflow.name} {verb} {describe_timing(overview)}, by schedule {overview.schedule}."
                 )
         elif project is not None and project.has_feeds_for(workflow):
             async with open_silent_payer(load_network(network.network_file)) as payer:

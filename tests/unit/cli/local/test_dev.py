@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,8 +11,14 @@ import pytest
 from hourglass.cli.local.dev_output import describe_timing
 from hourglass.cli.local.plan import network_plan, parse_stakes, require_known_operator_sets
 from hourglass.errors import ConfigError
+from hourglass.extensions.schedules.contracts.budget import Usage
+from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview
+from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.schedules.terms import Cron, RecentSpending, Schedule
 
 WORKFLOW = f"{Path(__file__).parents[4]}/examples/price_agreement/workflow.py:oracle"
+ADDRESS = Address(b"\x12" * 20)
+OVERVIEW = ScheduleOverview(ADDRESS, ADDRESS, ADDRESS, "oracle", None, False, 0)
 
 
 def test_handlers_see_what_the_author_gives_them_each_with_its_operators_name() -> None:
@@ -43,17 +50,23 @@ def test_nodes_code_is_being_read_before_the_command_loads_much_itself(command: 
 
 
 @pytest.mark.parametrize(
-    ("every", "read"),
+    ("timing", "description"),
     [
-        ("120s", "every 2 min"),
-        ("604800s", "every 7 days"),
-        ("0 8 * * 1-5", "at '0 8 * * 1-5' (UTC)"),
-        ("event of 0x12", "with each event of 0x12"),
-        ("result of prices: agree", "with each result of prices: agree"),
+        (Schedule("120s", 120, None), "every 2 min"),
+        (Schedule("604800s", 604_800, None), "every 7 days"),
+        (Schedule("1h 30m", 5_400, None), "every 90 min"),
+        (Schedule("0 8 * * 1-5", 0, Cron.parse("0 8 * * 1-5")), "at '0 8 * * 1-5' (UTC)"),
     ],
 )
-def test_when_a_schedule_starts_is_part_of_a_sentence(every: str, read: str) -> None:
-    assert describe_timing(every) == read
+def test_a_timer_is_described_by_its_terms(timing: Schedule, description: str) -> None:
+    usage = Usage(0, timing, RecentSpending(0, 0, 0, 0), 0, 0)
+    assert describe_timing(replace(OVERVIEW, starts=timing.when, usage=usage)) == description
+
+
+@pytest.mark.parametrize("trigger", ["event of 0x12", "result of prices: agree", "transfer to 0x12"])
+def test_an_event_schedule_is_described_by_its_trigger_whatever_the_wording(trigger: str) -> None:
+    awaits = EventSchedule(ADDRESS, "oracle", ADDRESS, (), BlockNumber(0))
+    assert describe_timing(replace(OVERVIEW, starts=trigger, awaits=awaits)) == f"with each {trigger}"
 
 
 def test_an_operator_set_may_have_members_of_its_own() -> None:
