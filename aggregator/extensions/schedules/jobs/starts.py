@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import Any, assert_never
 
 import structlog
 
@@ -217,14 +217,34 @@ class StartWork(Work[DueStart]):
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
         """Return the background tasks that refresh the schedule lists and poll for due occurrences."""
         return (
-            self._refresh_timed_schedules(),
-            self._refresh_event_schedules(),
-            self._poll_timed_schedules(is_own=True),
-            self._poll_timed_schedules(is_own=False),
-            self._events.run(),
+            *(self._refresh_schedules(kind) for kind in ScheduleKind),
+            *(poller for kind in ScheduleKind for poller in self._occurrence_pollers(kind)),
             self._failed.run(),
             supervise("forecasts", self._refresh_forecasts),
         )
+
+    async def _refresh_schedules(self, kind: ScheduleKind) -> None:
+        """Keep the list of one kind's schedules current.
+
+        `find_schedule`, `overview` and `_finish_list_refresh` must each read the lists of all kinds.
+        """
+        match kind:
+            case ScheduleKind.TIMED:
+                await self._refresh_timed_schedules()
+            case ScheduleKind.EVENT:
+                await self._refresh_event_schedules()
+            case _:
+                assert_never(kind)
+
+    def _occurrence_pollers(self, kind: ScheduleKind) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the background tasks that find the due occurrences of one kind's schedules."""
+        match kind:
+            case ScheduleKind.TIMED:
+                return self._poll_timed_schedules(is_own=True), self._poll_timed_schedules(is_own=False)
+            case ScheduleKind.EVENT:
+                return (self._events.run(),)
+            case _:
+                assert_never(kind)
 
     async def _refresh_forecasts(self) -> None:
         while True:
