@@ -20,6 +20,7 @@ from hourglass.operations.schedules.funding import find_fee_token, find_funding_
 from hourglass.operations.schedules.limit_options import parse_sponsored_limits
 from hourglass.operations.schedules.reusable import list_own_schedules
 from hourglass.operations.schedules.sponsoring import find_sponsoring_vault, sponsor
+from hourglass.workflow.authoring.start_rules import schedule_kind_of
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
@@ -37,7 +38,7 @@ async def inherit_funding(account: ScheduleAccount, old: OldSchedule, rule: Trig
     if overview.sponsor is None:
         funds = await read_funds(account.chain, await find_reachable_vaults(account), overview.schedule)
         deposit_wei = funds.get(None, 0)
-    elif (old.timing is None) != (rule.timing is None):
+    elif overview.kind is not schedule_kind_of(rule.start):
         limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
     return ScheduleCreator(account, account.address, rule.workflow, limits, deposit_wei, is_declared=True)
 
