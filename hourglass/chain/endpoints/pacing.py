@@ -72,15 +72,17 @@ class Pacer:
 
     async def run(self, method: str, send: Callable[[], Awaitable[Any]]) -> Any:
         """Send a request at its turn, and repeat it while it is rate-limited. Raises what `send` raises."""
-        if loop_time() > self._refused_at + self.max_wait_s:
+        began = loop_time()
+        if began > self._refused_at + self.max_wait_s:
             self._refused_since = inf
-        deadline = min(loop_time(), self._refused_since) + min(self.max_wait_s, _max_wait_s.get())
+        deadline = min(began, self._refused_since) + min(self.max_wait_s, _max_wait_s.get())
         backoff = Backoff(FIRST_BACKOFF_S, MAX_BACKOFF_S)
         while True:
-            # A transaction must not wait behind reads, and there are too few to use up a plan.
-            if method != "eth_sendRawTransaction" and loop_time() < self._slowed_at + PACED_FOR_S:
-                await self._wait_for_turn(deadline)
             sent_at = loop_time()
+            # A transaction must not wait behind reads, and there are too few to use up a plan.
+            if method != "eth_sendRawTransaction" and sent_at < self._slowed_at + PACED_FOR_S:
+                await self._wait_for_turn(deadline)
+                sent_at = loop_time()
             try:
                 response = await send()
             except RateLimitedError as error:
@@ -98,8 +100,9 @@ class Pacer:
                 raise
             else:
                 self._refused_since = inf
-                self._served_at.append(loop_time())
-                self._forget_old_responses()
+                served_at = loop_time()
+                self._served_at.append(served_at)
+                self._forget_old_responses(served_at)
                 return response
             await asyncio.sleep(wait_s)
 
@@ -121,14 +124,14 @@ class Pacer:
     def _slow_down(self, error: RateLimitedError) -> None:
         if (rate := self._current_rate()) == inf:
             log.warning("requests to the endpoint are paced", reason=error.reason.code, detail=error.detail)
-        self._forget_old_responses()
+        self._forget_old_responses(loop_time())
         self._rate = max(MIN_RATE, min(rate, max(FIRST_RATE, len(self._served_at))) / 2)
         self._refusal = error.detail
         self._slowed_at = loop_time()
         self._next_at = max(self._next_at, loop_time() + min(error.retry_after_s, MAX_BACKOFF_S))
 
-    def _forget_old_responses(self) -> None:
-        while self._served_at and self._served_at[0] < loop_time() - 1:
+    def _forget_old_responses(self, now: float) -> None:
+        while self._served_at and self._served_at[0] < now - 1:
             self._served_at.popleft()
 
 
