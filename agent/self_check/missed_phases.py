@@ -46,7 +46,7 @@ COUNTED_FAULTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
 TRANSIENT_REASONS = UNINFORMATIVE_REASONS | {Reason.BELOW_WATERMARK}
 
 MACHINE = load_contract("WorkflowStateMachine")
-STARTED = frozenset(map(MACHINE.event_topic, ("PhaseStarted", "ConditionalTriggerSet")))
+STARTED = tuple(map(MACHINE.event_topic, ("PhaseStarted", "ConditionalTriggerSet")))
 COMPLETED = MACHINE.event_topic("PhaseCompleted")
 
 PhaseAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
@@ -67,11 +67,11 @@ class MissedPhases:
     _received: BoundedCache[PhaseAttempt, None] = field(
         default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
     )
-    _started: BoundedCache[PhaseAttempt, None] = field(
+    _started: BoundedCache[PhaseAttempt, BlockNumber] = field(
         default_factory=lambda: BoundedCache(MAX_TRACKED_ATTEMPTS)
     )
-    """Open attempts that started on-chain before the agent received any message about them. Only this operator's sets
-    are tracked.
+    """Open attempts that started on-chain before the agent received any message about them, each with the block of its
+    start. Only this operator's sets are tracked.
     """
     _completed: tuple[PhaseAttempt, ...] = ()
     """Attempts that the latest poll found completed by other operators. They count as missed only at the next poll,
@@ -146,19 +146,15 @@ class MissedPhases:
         first = BlockNumber(
             max(head + 1 if self._next_block is None else self._next_block, head - MAX_BLOCKS)
         )
-        completed: list[PhaseAttempt] = []
-        read = partial(self.chain.logs_matching, self.chain.state_machine, ())
-        async for _, logs in read_in_ranges(read, first, head):
-            for log in logs:
-                # Decoding every event of a busy chain would cost a tenth of the agent's CPU time.
-                if log.topics[0] in STARTED:
-                    if (attempt := _decode_attempt(log)) not in self._received and _decode_operator_set(
-                        log
-                    ) in sets:
-                        self._started[attempt] = None
-                elif log.topics[0] == COMPLETED and (attempt := _decode_attempt(log)) in self._started:
-                    del self._started[attempt]
-                    completed.append(attempt)
+        for attempt in [attempt for attempt in self._started if attempt in self._received]:
+            del self._started[attempt]
+        if self._started:
+            completed = await self._scan((*STARTED, COMPLETED), first, head, sets)
+        else:
+            # A healthy agent has received nearly every start, so it can skip most of a busy chain's completions.
+            await self._scan(STARTED, first, head, sets)
+            earliest_start = min(self._started.values(), default=BlockNumber(head + 1))
+            completed = await self._scan((COMPLETED,), earliest_start, head, sets)
         self._next_block = BlockNumber(max(first, head + 1))
         for attempt in self._completed:
             if attempt not in self._received:
@@ -166,6 +162,24 @@ class MissedPhases:
                 self._record_miss(slot, Reason.NOT_RECEIVED)
         self._completed = tuple(completed)
         self._has_new_attempt = False
+
+    async def _scan(
+        self, kinds: tuple[bytes, ...], first: BlockNumber, last: BlockNumber, sets: Collection[OperatorSetId]
+    ) -> list[PhaseAttempt]:
+        """Read these kinds of event. Track the starts that were not received, and return those that have completed."""
+        completed = []
+        read = partial(self.chain.logs_matching, self.chain.state_machine, (kinds,))
+        async for _, logs in read_in_ranges(read, first, last):
+            for log in logs:
+                # Decoding every event of a busy chain would cost a tenth of the agent's CPU time.
+                if log.topics[0] in STARTED:
+                    attempt = _decode_attempt(log)
+                    if attempt not in self._received and _decode_operator_set(log) in sets:
+                        self._started[attempt] = log.block
+                elif log.topics[0] == COMPLETED and (attempt := _decode_attempt(log)) in self._started:
+                    del self._started[attempt]
+                    completed.append(attempt)
+        return completed
 
 
 def _counts_as_miss(reason: Reason, is_release: bool) -> bool:

@@ -1,5 +1,6 @@
 """An agent is ready if it counts and signs, also on a quiet day."""
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -9,7 +10,7 @@ from support import samples
 from agent.rules.checks import Rejection
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_phases import MissedPhases
-from hourglass.errors import HourglassError
+from hourglass.errors import ChainError, HourglassError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.logs import raw_log
 from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseStarted
@@ -110,21 +111,31 @@ async def test_rejections_of_a_release_count_only_if_the_operator_must_act(
 
 
 class Logged:
-    """A chain with a block for each look, and these events in it."""
+    """A chain that mines a block at each look. The block holds the events that have happened since the last one."""
 
     chain_id, state_machine = samples.CHAIN_ID, samples.MACHINE
 
     def __init__(self) -> None:
         self.number, self.happened = 100, list[Any]()
+        self.logs, self.served, self.queries, self.failing_query = [], 0, 0, None
+
+    def mine(self) -> None:
+        self.number += 1
+        place = BlockNumber(self.number), bytes(32), 0, TxHash(bytes(32))
+        self.logs += [raw_log(self.state_machine, LoggedEvent(*place, event)) for event in self.happened]
+        self.happened = []
 
     async def head(self) -> Any:
-        self.number += 1
+        self.mine()
         return type("Head", (), {"number": self.number})
 
-    async def logs_matching(self, emitter: Address, _topics: Any, first: int, _last: int) -> tuple[Any, ...]:
-        happened, self.happened = self.happened, []
-        nowhere = BlockNumber(first), bytes(32), 0, TxHash(bytes(32))
-        return tuple(raw_log(emitter, LoggedEvent(*nowhere, event)) for event in happened)
+    async def logs_matching(self, _emitter: Address, topics: Any, first: int, last: int) -> tuple[Any, ...]:
+        self.queries += 1
+        if self.queries == self.failing_query:
+            raise ChainError(Reason.CHAIN_UNREACHABLE, "The endpoint is down.")
+        logs = [log for log in self.logs if first <= log.block <= last and log.topics[0] in topics[0]]
+        self.served += len(logs)
+        return tuple(logs)
 
 
 def phase(number: int, operator_set: OperatorSetId = samples.SET) -> tuple[PhaseStarted, PhaseCompleted]:
@@ -155,6 +166,60 @@ async def test_phases_that_others_complete_and_that_never_came_are_missed() -> N
     assert await why_not(missed) is None, "a request may be on its way"
     await missed.poll([samples.SET])
     assert await why_not(missed) is Reason.NOT_RECEIVED
+
+
+@pytest.mark.parametrize("polls_between", [0, 1, 3])
+@pytest.mark.parametrize("failing_query", [None, 1, 2])
+async def test_a_miss_is_found_wherever_the_polls_and_a_failed_query_fall(polls_between, failing_query):
+    chain: Any = Logged()
+    missed = MissedPhases(chain)
+    await missed.poll([samples.SET])
+    chain.failing_query = failing_query
+
+    async def poll(times):
+        for _ in range(times):
+            with suppress(ChainError):
+                await missed.poll([samples.SET])
+
+    phases = [phase(number) for number in range(3)]
+    for started, _ in phases:
+        chain.happened.append(started)
+        chain.mine()
+    await poll(polls_between)
+    assert await why_not(missed) is None
+    chain.happened += [completed for _, completed in phases]
+    await poll(3)
+    assert await why_not(missed) is Reason.NOT_RECEIVED
+
+
+async def test_a_healthy_agent_fetches_only_the_completions_after_a_start_that_it_has_yet_to_receive():
+    chain: Any = Logged()
+    missed = MissedPhases(chain)
+    await missed.poll([samples.SET])
+    for number in range(10):
+        chain.happened += phase(number)
+        missed.record_message(samples.OBSERVATION_SLOT._replace(execution_id=execution(number)))
+    chain.mine()
+    started, completed = phase(10)
+    chain.happened.append(started)
+    await missed.poll([samples.SET])
+    assert (chain.served, chain.queries) == (11, 2)
+    missed.record_message(samples.OBSERVATION_SLOT._replace(execution_id=execution(10)))
+    chain.happened.append(completed)
+    await missed.poll([samples.SET])
+    assert (chain.served, chain.queries) == (11, 3)
+
+
+async def test_an_attempt_that_nobody_requests_costs_no_further_queries():
+    chain: Any = Logged()
+    missed = MissedPhases(chain)
+    await missed.poll([samples.SET])
+    chain.happened += phase(1)[:1]
+    await missed.poll([samples.SET])
+    before = chain.queries
+    for _ in range(5):
+        await missed.poll([samples.SET])
+    assert chain.queries == before + 5
 
 
 @pytest.mark.parametrize(("outside_of", "reason"), [(1, None), (2, Reason.CHAIN_UNREACHABLE)])
