@@ -15,6 +15,7 @@ from hourglass.chain.fees.measured_gas import AT_COST_RESULT, AT_COST_STREAM, SP
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.transactions.measured_gas import PAID_RESULT, GasCost, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
+from hourglass.extensions.costs.uneven_timers import StartCalendar
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE
 from hourglass.workflow.conditions.stored_waits import wait_of
 from hourglass.workflow.conditions.trigger_encoding import decode
@@ -225,7 +226,15 @@ def _always_waits(phase: PhaseDefinition) -> bool:
 
 def _count_executions(schedule: Schedule, duration_s: int) -> float:
     """Return a month's executions, if each takes this long."""
-    return min(_count_started(schedule, occurrences_per_day(schedule), duration_s), schedule.runs)
+    executions = _count_started(schedule, occurrences_per_day(schedule), duration_s)
+    if (
+        duration_s
+        and schedule.overlap is not Overlap.START
+        and (calendar := StartCalendar.of(schedule, duration_s))
+    ):
+        # An execution holds off more occurrences within a burst than the average gap suggests.
+        executions = min(executions, calendar.average_starts * MONTH_DAYS)
+    return min(executions, schedule.runs)
 
 
 def _count_peak_executions(schedule: Schedule, duration_s: int) -> float:

@@ -82,6 +82,8 @@ class Load:
     peak_day: Cost
     """The idle day on which the schedules start the most executions. `idle_day` is the average."""
     idle_starts: float
+    idle_execution: Cost
+    """A timer's execution without an action."""
     action: Cost
     busy_actions: float
     execution: Cost
@@ -113,6 +115,7 @@ class Load:
             idle_day=timers.idle_day,
             peak_day=timers.peak_day,
             idle_starts=timers.idle_starts,
+            idle_execution=timers.idle_execution,
             action=execution if on_demand else timers.action,
             busy_actions=timers.busy_actions + on_demand * BUSY_DAY_STARTS,
             execution=execution,
@@ -134,6 +137,7 @@ class _TimerLoad:
     idle_day: Cost = field(default_factory=Cost)
     peak_day: Cost = field(default_factory=Cost)
     idle_starts: float = 0.0
+    idle_execution: Cost = field(default_factory=Cost)
     action: Cost = field(default_factory=Cost)
     busy_actions: float = 0.0
 
@@ -148,6 +152,7 @@ class _TimerLoad:
             idle_day=month.idle.times(1 / MONTH_DAYS),
             peak_day=peak_month.idle.times(1 / MONTH_DAYS),
             idle_starts=month.executions / MONTH_DAYS,
+            idle_execution=costs.fixed + costs.ticking,
             action=costs.action or Cost(),
             busy_actions=_count_busy_actions(service, peak_month.executions / MONTH_DAYS),
         )

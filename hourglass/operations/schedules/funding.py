@@ -11,14 +11,14 @@ from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
 from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.fees.earlier.meter import StreamMeter
-from hourglass.extensions.schedules.contracts.budget import START_GAS, peak_starts
+from hourglass.extensions.schedules.contracts.budget import START_GAS, count_peak_day_starts, peak_starts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import Schedule, estimate_starts_per_day, longest_stream_s
+from hourglass.workflow.schedules.terms import Schedule, longest_stream_s
 
 
 async def find_funding_warnings(
@@ -46,8 +46,8 @@ def describe_allowance(starts: int) -> str:
 
 
 def expected_starts_per_day(definition: WorkflowDefinition, schedule: Schedule | None) -> float:
-    """Return the usual number of starts, or 1 for an event-driven schedule."""
-    return 1.0 if schedule is None else estimate_starts_per_day(schedule, longest_stream_s(definition))
+    """Return the starts of a timer's busiest day without alarms, or 1 for an event-driven schedule."""
+    return 1.0 if schedule is None else count_peak_day_starts(schedule, longest_stream_s(definition))
 
 
 async def estimate_start(

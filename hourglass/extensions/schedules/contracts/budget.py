@@ -8,8 +8,9 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
-from hourglass.extensions.costs.executions import Tariff
+from hourglass.extensions.costs.executions import Tariff, count_peak_day
 from hourglass.extensions.costs.loads import BUSY_DAY_STARTS, Load, Pricing, Service
+from hourglass.extensions.costs.uneven_timers import StartCalendar, TimerSpending
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.schedules.runway import (
@@ -21,9 +22,7 @@ from hourglass.workflow.schedules.terms import (
     Overlap,
     RecentSpending,
     Schedule,
-    estimate_starts_per_day,
     longest_stream_s,
-    occurrences_per_day,
 )
 from hourglass.workflow.streams.alarms import most_actions
 from hourglass.workflow.streams.series import alarm_plan_of
@@ -71,6 +70,9 @@ class Funding:
     """The error with which the vault would reject a start from `sponsor`, or an empty string."""
     storage: StoragePrices = STANDARD_PRICES
     _loads: dict[Schedule | None, Load] = field(default_factory=dict, init=False, repr=False, compare=False)
+    _calendars: dict[tuple[Schedule, int], StartCalendar | None] = field(
+        default_factory=dict, init=False, repr=False, compare=False
+    )
 
     @property
     def tariff(self) -> Tariff:
@@ -87,6 +89,15 @@ class Funding:
             timers = () if timing is None else (replace(timing, runs=UNLIMITED_RUNS),)
             self._loads[timing] = Load.of(Service(self.definition, timers, int(timing is None)), self.tariff)
         return self._loads[timing]
+
+    def calendar(self, timing: Schedule | None, duration_s: int) -> StartCalendar | None:
+        """Return the calendar of an uneven timer, and otherwise None. An aggregator needs it at every poll."""
+        if timing is None or timing.cron is None:
+            return None
+        key = (replace(timing, runs=UNLIMITED_RUNS), duration_s)
+        if key not in self._calendars:
+            self._calendars[key] = StartCalendar.of(*key)
+        return self._calendars[key]
 
     def needed_wei(self, base_fee_wei: int) -> int:
         """Return the balance without which one sponsored start fails."""
@@ -121,6 +132,8 @@ class Demand:
     further: SpendingRate
     """The cost of the recorded starts that its timing does not explain."""
     start_wei: int
+    timer: TimerSpending | None = None
+    """Set for an uneven timer, whose calendar replaces `idle_wei` in a forecast."""
 
     @property
     def idle_wei(self) -> int:
@@ -129,13 +142,24 @@ class Demand:
 
     @property
     def daily_wei(self) -> int:
-        """The cost of a day like the recent ones."""
-        return self.idle_wei + int(self.further.daily_wei)
+        """The average cost of a day, if the schedule goes on as it did recently."""
+        routine_wei = self.idle_wei
+        if self.timer is not None:
+            idle_start_wei = self.pricing.charge(self.load, self.load.idle_execution)
+            routine_wei += int((self.timer.start_wei - idle_start_wei) * self.load.idle_starts)
+        return routine_wei + int(self.further.daily_wei)
 
 
 def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) -> bool:
     """Return True if alarms or events decide how often the schedule starts. `timing` is None for an event schedule."""
     return timing is None or (timing.overlap is not Overlap.START and is_watcher(definition))
+
+
+def count_peak_day_starts(timing: Schedule, duration_s: int) -> float:
+    """Return the starts of a timer's busiest day. Unless executions overlap, each holds off the next one."""
+    if timing.overlap is Overlap.START or not duration_s:
+        return count_peak_day(timing)
+    return min(count_peak_day(timing), DAY_S / duration_s)
 
 
 def busy_day_starts(definition: WorkflowDefinition, timing: Schedule | None) -> float:
@@ -144,9 +168,9 @@ def busy_day_starts(definition: WorkflowDefinition, timing: Schedule | None) -> 
         return BUSY_DAY_STARTS
     stream_s = longest_stream_s(definition)
     if not starts_on_demand(definition, timing):
-        return estimate_starts_per_day(timing, stream_s)
-    idle = estimate_starts_per_day(timing, find_idle_s(definition))
-    return min(occurrences_per_day(timing), int(idle) + BUSY_DAY_STARTS)
+        return count_peak_day_starts(timing, stream_s)
+    idle = count_peak_day_starts(timing, find_idle_s(definition))
+    return min(count_peak_day(timing), int(idle) + BUSY_DAY_STARTS)
 
 
 def peak_starts(definition: WorkflowDefinition, timing: Schedule | None) -> int:
@@ -158,7 +182,7 @@ def _persistent_alarm_starts(definition: WorkflowDefinition, timing: Schedule | 
     depths = [plan.depth for plan in map(alarm_plan_of, definition.phases) if plan]
     if timing is None or not depths:
         return 0
-    return min(most_actions(DAY_S, max(depths)) + SPARE_STARTS, ceil(occurrences_per_day(timing)))
+    return min(most_actions(DAY_S, max(depths)) + SPARE_STARTS, ceil(count_peak_day(timing)))
 
 
 def default_daily_limit(
