@@ -220,6 +220,11 @@ def hash_to_g1(digest: bytes) -> G1Point:
     return G1Point(x, y)
 
 
+def count_hash_iterations(digest: bytes) -> int:
+    """Return how many values of x `hash_to_g1` tries. A verifier contract pays about 5,000 gas for each."""
+    return (hash_to_g1(digest).x - int.from_bytes(digest, "big")) % FIELD_MODULUS + 1
+
+
 def python_square_root(number: int) -> int | None:
     """Return a square root in the base field, or None if there is none. This is the pure-Python version."""
     root = pow(number, SQUARE_ROOT_EXPONENT, FIELD_MODULUS)

@@ -41,6 +41,11 @@ COLD_ACCESS_GAS = 50_000
 without a fee vault.
 """
 MAX_CACHED_ESTIMATES = 1_024
+MAX_USUAL_HASH_ITERATIONS = 9
+"""The most iterations of the verifier's hash to the curve that the gas margin covers for the cheapest result.
+
+One digest in 512 needs more, and whoever chooses an execution's payload can search for such a digest.
+"""
 
 CacheKey = tuple[object, int]
 """A cache key: the caller's key for similar results, and the calldata length, which affects gas."""
@@ -62,12 +67,13 @@ class GasEstimateCache:
     def lookup(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
         """Return the cached gas estimate of each call.
 
-        Returns None if any call has no recent estimate, or may already have been sent by another aggregator.
+        Returns None if any call has no recent estimate, has a digest that is unusually costly to hash, or may already
+        have been sent by another aggregator.
         """
         estimates = []
         for call in calls:
             at, gas = self._latest.get(_cache_key(call), (0.0, 0))
-            if not gas or call.is_contested or now > at + ESTIMATE_TTL_S:
+            if not gas or call.is_contested or now > at + ESTIMATE_TTL_S or _is_costly_to_hash(call):
                 return None
             estimates.append(gas)
         return estimates
@@ -92,6 +98,18 @@ class GasEstimateCache:
 
 def _cache_key(call: "SubmitPhaseResult") -> CacheKey:
     return call.gas_profile_key, len(call.calldata)
+
+
+def _is_costly_to_hash(call: "SubmitPhaseResult") -> bool:
+    from hourglass.bls.curve import count_hash_iterations
+    from hourglass.certificate.certificates import Certificate
+    from hourglass.certificate.digests import certificate_digest
+
+    certificate = call.certificate
+    if not isinstance(certificate, Certificate):
+        return False
+    digest = certificate_digest(certificate.reference_timestamp, certificate.message_hash)
+    return count_hash_iterations(digest) > MAX_USUAL_HASH_ITERATIONS
 
 
 @dataclass

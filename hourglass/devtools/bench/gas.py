@@ -6,7 +6,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from hourglass.bls.curve import FIELD_MODULUS, hash_to_g1
+from hourglass.bls.curve import count_hash_iterations
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.digests import phase_message_hash
@@ -139,7 +139,7 @@ def _certify_at_average_cost(
     """
     digest = table.digest(message)
     backend = default_backend()
-    if (hash_to_g1(digest).x - int.from_bytes(digest, "big")) % FIELD_MODULUS != 1:
+    if count_hash_iterations(digest) != 2:
         return None
     signatures = {
         operator: sign(key, digest, backend)
