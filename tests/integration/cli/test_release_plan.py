@@ -26,6 +26,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.client import Client
 from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.contracts import budget
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, is_held
@@ -40,7 +41,7 @@ from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowSta
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.starting import start
 from hourglass.workflow.release import release_of
-from hourglass.workflow.schedules.terms import build_schedule
+from hourglass.workflow.schedules.terms import build_schedule, estimate_starts_per_day
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, encode_event_payload
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
@@ -324,6 +325,25 @@ async def test_a_default_limit_that_follows_the_gas_price_needs_one_consent(edit
     assert schedule.limits.per_day_wei > 2 * ETHER // DEFAULT_DEPOSIT_DAYS
     shown = describe_limits(schedule.limits.per_day_wei, schedule.limits.max_gas_price_wei)
     assert (len(confirmations), sum(shown in text for text in editor.notes.texts)) == (1, 1)
+
+
+async def test_a_schedule_with_the_earlier_default_limit_keeps_its_address_and_limit(
+    editor: Editor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await editor.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(20 * 10**9))
+    await editor.anvil.request("evm_mine")
+    project = {"job": ['every("*/5 * 1 * *")']}
+    with monkeypatch.context() as earlier:
+        # The default of 0.9.0 paid for an average day.
+        earlier.setattr(budget, "count_peak_day_starts", estimate_starts_per_day)
+        await editor.publish(project)
+    (deployed,) = await editor.schedules()
+
+    await editor.publish(project, code=1)
+    assert editor.sent == ["announce", "registerWorkflow"]
+    (kept,) = await editor.schedules()
+    assert (kept.schedule, kept.limits, kept.is_active) == (deployed.schedule, deployed.limits, True)
+    assert any("funding.schedules.per_day" in text for text in editor.notes.texts)
 
 
 async def test_a_successors_equal_deposit_includes_the_old_schedules_refunds(editor: Editor) -> None:
