@@ -55,7 +55,8 @@ from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.recovery import Step
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex
-from hourglass.workflow.schedules.terms import DAY_S, occurrences_per_day
+from hourglass.workflow.schedules.occurrences import measure_gaps
+from hourglass.workflow.schedules.terms import DAY_S
 
 MIN_DAYS = 7
 """The days of history that are read for every service."""
@@ -515,5 +516,5 @@ def _days_to_search(latest: RegisteredWorkflow, schedules: Sequence[ScheduleOver
         for schedule in schedules
         if schedule.is_active and schedule.usage and schedule.usage.timing
     ]
-    periods = [2 / rate for rate in map(occurrences_per_day, timings) if rate]
+    periods = [2 * measure_gaps(timing).longest_s / DAY_S for timing in timings]
     return min(MAX_DAYS, ceil(max((MIN_DAYS, *periods))) + longest_days(latest))

@@ -17,7 +17,7 @@ from hourglass.testing.life.units import DAY, HOUR, MINUTE, format_span
 from hourglass.testing.life.world import World
 from hourglass.workflow.authoring.default_attempts import has_owed_calls
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow.schedules.terms import occurrences_per_day
+from hourglass.workflow.schedules.occurrences import measure_gaps
 
 LONG_OUTAGE_S = HOUR
 """An outage of this length may outlast the attempts of a workflow that does not owe its calls."""
@@ -88,15 +88,11 @@ class Caretaker:
         """Wait until `status` shows no problem other than a risk. Raises CheckError."""
         workflows = self.world.setting.project.workflows.values()
         # A timer's failure shows until its next execution has succeeded.
-        period_s = max(
-            (
-                DAY / occurrences_per_day(schedule)
-                for workflow in workflows
-                for schedule in workflow.schedules
-            ),
+        gap_s = max(
+            (measure_gaps(schedule).longest_s for workflow in workflows for schedule in workflow.schedules),
             default=0,
         )
-        deadline = self.world.obstacles.find_deadline(loop_time(), HEALTHY_WITHIN_S + min(period_s, KEPT_S))
+        deadline = self.world.obstacles.find_deadline(loop_time(), HEALTHY_WITHIN_S + min(gap_s, KEPT_S))
         pause_s = FIRST_PAUSE_S
         while ailing := [
             health for health in healths if health.state in (ServiceState.UNHEALTHY, ServiceState.UNKNOWN)

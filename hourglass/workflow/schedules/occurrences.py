@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import date, timedelta
 from functools import lru_cache
-from itertools import accumulate
+from itertools import accumulate, pairwise
 
 from hourglass.workflow.schedules.terms import DAY_S, Cron, Schedule
 
@@ -30,6 +30,14 @@ class NextOccurrence:
     """The time of the occurrence that is due now, or None if none is due."""
     later: int | None = None
     """The time of the next occurrence. None if an occurrence is due now or the schedule has ended."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gaps:
+    """The range of the times between a schedule's consecutive occurrences. It is one value for an even schedule."""
+
+    shortest_s: int
+    longest_s: int
 
 
 def find_due_occurrence(schedule: Schedule, next_at: int | None, now: int) -> NextOccurrence:
@@ -69,6 +77,38 @@ def last_occurrence(schedule: Schedule, now: int) -> int:
         return until - (until - schedule.first_at) % schedule.interval_s
     assert schedule.cron is not None
     return next(_occurrences_until(schedule.cron, until // MINUTE_S))
+
+
+def measure_gap_before(schedule: Schedule, occurrence: int) -> int:
+    """Return the seconds from the previous occurrence to this one, as if the schedule had always existed."""
+    if schedule.cron is None:
+        return schedule.interval_s
+    return occurrence - last_occurrence(schedule, occurrence - 1)
+
+
+def measure_gaps(schedule: Schedule) -> Gaps:
+    """Return the range of a schedule's gaps on any date, ignoring its start, end and number of runs.
+
+    Both bounds are 0 for a cron that matches no time.
+    """
+    if schedule.cron is None:
+        return Gaps(schedule.interval_s, schedule.interval_s)
+    return _measure_cron_gaps(schedule.cron)
+
+
+@lru_cache(CRON_CACHE_SIZE)
+def _measure_cron_gaps(cron: Cron) -> Gaps:
+    minutes = _matching_minutes(cron)
+    days = [day for day, is_match in enumerate(_matching_days(cron)) if is_match]
+    if not (minutes and days):
+        return Gaps(0, 0)
+    within_days = {(later - earlier) * MINUTE_S for earlier, later in pairwise(minutes)}
+    between_days = {
+        _to_timestamp(later, minutes[0]) - _to_timestamp(earlier, minutes[-1])
+        for earlier, later in pairwise([*days, days[0] + CALENDAR_CYCLE_DAYS])
+    }
+    gaps_s = within_days | between_days
+    return Gaps(min(gaps_s), max(gaps_s))
 
 
 def count_peak_starts(schedule: Schedule, window_s: int) -> int:

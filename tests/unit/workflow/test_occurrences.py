@@ -5,15 +5,18 @@ import random
 from bisect import bisect_left
 from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import islice
+from itertools import islice, pairwise
 
 import pytest
 from cronsim import CronSim
 
 from hourglass.workflow.schedules.occurrences import (
+    Gaps,
     NextOccurrence,
     count_peak_starts,
     find_due_occurrence,
+    measure_gap_before,
+    measure_gaps,
     next_occurrence_after,
 )
 from hourglass.workflow.schedules.terms import DAY_S, UNLIMITED_RUNS, Cron, Schedule, build_schedule
@@ -118,3 +121,20 @@ def test_the_peak_of_generated_schedules_is_that_of_their_listed_occurrences() -
 )
 def test_the_peak_of_a_cron_covers_every_date(cron: str, window_s: int, peak: int) -> None:
     assert count_peak_starts(build_schedule(cron), window_s) == peak
+
+
+@pytest.mark.parametrize(
+    "when",
+    ["*/7 * * * *", "0 8 * * 1", "0 9-17 * * 1-5", "0 0,23 * * *", "0 */6 1 * *", "0 0 L * *", "0 0 13 * 5"],
+)
+def test_a_crons_gaps_are_those_between_its_occurrences(when: str) -> None:
+    schedule = build_schedule(when)
+    times = [int(at.timestamp()) for at in islice(CronSim(when, datetime.fromtimestamp(START, UTC)), 120)]
+    gaps_s = [later - earlier for earlier, later in pairwise(times)]
+    assert [measure_gap_before(schedule, at) for at in times[1:]] == gaps_s
+    assert measure_gaps(schedule) == Gaps(min(gaps_s), max(gaps_s))
+
+
+def test_a_cron_that_matches_no_date_has_no_gaps() -> None:
+    february_30 = replace(Cron.parse("0 0 1 2 *"), days=1 << 30)
+    assert measure_gaps(Schedule("", 0, february_30)) == Gaps(0, 0)

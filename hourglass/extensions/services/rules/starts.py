@@ -31,8 +31,9 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
 )
 from hourglass.reasons import Reason
+from hourglass.workflow.schedules.occurrences import measure_gap_before, measure_gaps
 from hourglass.workflow.schedules.runway import is_running_out
-from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind, longest_stream_s, occurrences_per_day
+from hourglass.workflow.schedules.terms import Overlap, Schedule, ScheduleKind, longest_stream_s
 
 SHORT_NOTICE_S = 6 * 3_600
 """The notice of a table's expiry on a chain whose tables have no known interval."""
@@ -92,19 +93,37 @@ def _judge_continuity(facts: ServiceFacts, trigger: Trigger) -> Iterator[Service
     schedule = trigger.schedule
     version = facts.latest
     timing = schedule.usage and schedule.usage.timing
-    if not (
-        version and version.definition.has_only_streams and timing and (rate := occurrences_per_day(timing))
-    ):
+    if not (version and version.definition.has_only_streams and timing and schedule.next_at):
         return
-    period_s = DAY_S / rate
-    wait_s = (schedule.next_at or 0) - facts.now
-    # A longer wait is a `starts` in the future, and a shorter one is an ordinary handover.
-    is_expected = period_s <= longest_stream_s(version.definition) and GRACE_S < wait_s <= period_s
-    is_running = any(has_open_stream(run) for run in facts.runs if run.state.payload == timing.payload)
-    if is_expected and not (is_running or facts.lacks_history):
-        detail = f"No stream is running, and the next one starts at {format_time(facts.now + wait_s)}."
+    runs = [run for run in facts.runs if run.state.payload == timing.payload]
+    if facts.lacks_history or any(map(has_open_stream, runs)):
+        return
+    started_at = max((run.started_at for run in runs), default=0)
+    if _expects_stream(timing, longest_stream_s(version.definition), started_at, schedule.next_at, facts.now):
+        detail = f"No stream is running, and the next one starts at {format_time(schedule.next_at)}."
         advice = f"`hourglass schedule run-now {schedule.schedule}` starts one."
         yield build_problem(UNHEALTHY, Reason.SERVICE_STOPPED, detail, advice)
+
+
+def _expects_stream(timing: Schedule, stream_s: int, started_at: int, next_at: int, now: int) -> bool:
+    """Return True if a timer should have a stream running now. Its latest stream began at `started_at`."""
+    wait_s = next_at - now
+    gaps = measure_gaps(timing)
+    if stream_s < gaps.shortest_s:  # No stream lasts until the next occurrence.
+        return False
+    # A shorter wait is an ordinary handover. A longer one is a `starts`, which may be beyond Python's calendar.
+    if not GRACE_S < wait_s <= gaps.longest_s:
+        return False
+    gap_s = measure_gap_before(timing, next_at)
+    if wait_s > gap_s:  # The schedule has not begun.
+        return False
+    if gap_s <= stream_s:
+        return True
+    # An uneven cron plans a pause, which begins when the stream that covers its latest occurrence ends.
+    due_at = next_at - gap_s
+    was_held_off = timing.overlap is not Overlap.START and started_at < due_at < started_at + stream_s
+    pauses_at = (started_at if was_held_off else due_at) + stream_s
+    return due_at > timing.first_at and now + GRACE_S < pauses_at
 
 
 def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -> Iterator[ServiceProblem]:

@@ -34,7 +34,8 @@ from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import Address, OperatorSetId
-from hourglass.workflow.schedules.terms import RecentSpending, Schedule
+from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import RecentSpending, Schedule, build_schedule
 from hourglass.workflow.streams.series import encode_continuous_metadata
 
 NOW, HOUR, DAY, ETHER, GWEI = 1_800_000_000, 3_600, 86_400, 10**18, 10**9
@@ -491,6 +492,80 @@ def test_without_all_its_history_only_a_running_stream_is_healthy(changes, state
     health = judge_service(replace(HEALTHY, cut_at=NOW - HOUR, lacks_history=True, **changes))
     assert health.state is state
     assert "were not searched" in f"{health.problems} {health.notes}"
+
+
+MONDAY = NOW // DAY * DAY - 4 * DAY
+OFFICE_HOURS = "0 9-17 * * *"
+
+
+def reports_missing_stream(timing, stream_hours, hour, started_hour=None):
+    """Return True if the lack of a stream is a problem this many hours after Monday's midnight."""
+    now = MONDAY + round(hour * HOUR)
+    definition = WorkflowDefinition("keeper", (streaming(timeout_s=stream_hours * HOUR),))
+    version = replace(VERSION, definition=definition)
+    runs = ()
+    if started_hour is not None:
+        at = MONDAY + started_hour * HOUR
+        runs = (run_of(1, PhaseStatus.COMPLETED, status=ExecutionStatus.COMPLETED, version=version, at=at),)
+    triggers = trigger(
+        next_at=next_occurrence_after(timing, now), usage=replace(OVERVIEW.usage, timing=timing)
+    )
+    changes = STREAMING | {"now": now, "latest": version, "runs": runs, "triggers": triggers}
+    problems = judge_service(replace(HEALTHY, **changes)).problems
+    return any(problem.reason is Reason.SERVICE_STOPPED for problem in problems)
+
+
+@pytest.mark.parametrize(
+    ("when", "stream_hours", "hours"),
+    [
+        (OFFICE_HOURS, 3, (0, 6.5, 8.9, 20, 23)),
+        ("0 0 * * 1-5", 36, (-1, -24, -36)),
+        ("*/5 * 12 * *", 3, (23, 23.9)),
+        ("0 */4 * * *", 3, (0.1, 2, 3.5)),
+        ("4h", 3, (0.1, 2, 3.5)),
+        ("0 9,17 * * *", 3, (8, 10, 16, 18)),
+    ],
+)
+def test_no_stream_is_expected_in_a_pause_that_the_timer_plans(when, stream_hours, hours):
+    timing = build_schedule(when)
+    assert [hour for hour in hours if reports_missing_stream(timing, stream_hours, hour)] == []
+
+
+@pytest.mark.parametrize(
+    ("when", "stream_hours", "hours"),
+    [
+        (OFFICE_HOURS, 3, (9, 12.5, 16.9, 17, 19.9)),
+        ("0 9-17 * * 1", 3, (9, 16.9)),
+        ("0 0,1,4 * * *", 20, (0, 1, 4, 23.9)),
+        ("0 0-20 * * *", 3, (22.9,)),
+        ("0 */3 * * *", 3, (0, 2.9)),
+        ("3h", 3, (0, 2.9)),
+    ],
+)
+def test_a_missing_stream_is_reported_at_once_while_one_should_run(when, stream_hours, hours):
+    timing = build_schedule(when)
+    assert [hour for hour in hours if not reports_missing_stream(timing, stream_hours, hour)] == []
+
+
+@pytest.mark.parametrize(
+    ("overlap", "started_hour", "ends_hour"),
+    [("skip", 15, 18), ("skip", 17, 20), ("skip", 9, 20), ("wait", 18, 20), ("start", 15, 20)],
+)
+def test_a_pause_begins_sooner_if_a_stream_held_off_the_last_occurrence(overlap, started_hour, ends_hour):
+    timing = build_schedule(OFFICE_HOURS, overlap=overlap)
+    assert reports_missing_stream(timing, 3, ends_hour - 0.1, started_hour)
+    assert not reports_missing_stream(timing, 3, ends_hour, started_hour)
+
+
+def test_no_stream_is_expected_of_an_occurrence_before_the_schedule_began():
+    timing = replace(build_schedule(OFFICE_HOURS), first_at=MONDAY + 17 * HOUR + 60)
+    assert not reports_missing_stream(timing, 3, 18)
+
+
+def test_a_cron_that_begins_after_the_year_9999_is_healthy():
+    usage = replace(OVERVIEW.usage, timing=build_schedule(OFFICE_HOURS))
+    changes = STREAMING | {"triggers": trigger(next_at=10**12, usage=usage)}
+    assert judge_service(replace(HEALTHY, **changes)).state is ServiceState.HEALTHY
 
 
 def test_a_stalled_stream_is_not_also_said_to_lack_a_first_tick():
