@@ -6,10 +6,15 @@ Steps that depend on real time run first, each alone. The others then run side b
 continues after a failed step, and ends with a table of each step's duration and result. No step repeats a test of
 `.ci/run` unchanged. To run longer, set SEEDS (simulations), LIVES (for each template), OUTAGES (cases of the sweep),
 INPUTS (for each decoder) and SECONDS_TO_RUN (each run of real processes).
+
+After an interruption or a failure, the next whole run continues with the steps that have not passed, provided that the
+commit and these settings are the same and no file is changed. Once every step has passed, the next run starts afresh.
 """
 
+import hashlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
@@ -27,6 +32,7 @@ SEEDS, INPUTS, SECONDS = (
     os.environ.get(name, usual)
     for name, usual in (("SEEDS", "200"), ("INPUTS", "0"), ("SECONDS_TO_RUN", "300"))
 )
+SETTINGS = ("SEEDS", "LIVES", "OUTAGES", "INPUTS", "SECONDS_TO_RUN", "PATIENCE")
 PYTHON = sys.executable
 HOURGLASS = str(Path(PYTHON).with_name("hourglass"))
 CORES = os.cpu_count() or 1
@@ -80,6 +86,23 @@ class StepResult:
     name: str
     seconds: float
     code: int
+    is_earlier: bool = False
+    """True if the step passed in the run that this one continues."""
+
+    def describe(self) -> str:
+        if self.code:
+            return f"failed ({self.code})"
+        return "green, earlier" if self.is_earlier else "green"
+
+
+def find_progress_folder() -> Path | None:
+    """Return the folder that records the passed steps of this commit, or None if no commit describes the files."""
+    git = partial(subprocess.run, cwd=ROOT, capture_output=True, text=True, check=False)
+    commit = git(("git", "rev-parse", "HEAD"))
+    if commit.returncode or git(("git", "status", "--porcelain")).stdout:
+        return None
+    identity = repr([commit.stdout, *map(os.environ.get, SETTINGS)])
+    return ROOT / ".setup" / "soak" / hashlib.sha256(identity.encode()).hexdigest()[:16]
 
 
 def write(text: str) -> None:
@@ -102,10 +125,23 @@ def run(name: str, *, is_alone: bool) -> StepResult:
     return StepResult(name, time.monotonic() - begun, step.returncode)
 
 
-def run_side_by_side(names: Sequence[str]) -> list[StepResult]:
+def run_unless_passed(name: str, progress: Path | None, *, is_alone: bool) -> StepResult:
+    """Run a step and record its success in `progress`, unless it is recorded there already."""
+    if progress is not None and (progress / name).exists():
+        write(f"\n── {name}: not repeated, because it has passed on this commit\n")
+        return StepResult(name, float((progress / name).read_text("utf-8")), 0, is_earlier=True)
+    result = run(name, is_alone=is_alone)
+    # A step proves nothing about the commit if someone has edited a file meanwhile.
+    if progress is not None and result.code == 0 and find_progress_folder() == progress:
+        progress.mkdir(parents=True, exist_ok=True)
+        (progress / name).write_text(str(result.seconds), "utf-8")
+    return result
+
+
+def run_side_by_side(names: Sequence[str], progress: Path | None) -> list[StepResult]:
     """Run one step for each core at a time."""
     with ThreadPoolExecutor(CORES) as pool:
-        return list(pool.map(partial(run, is_alone=len(names) == 1), names))
+        return list(pool.map(partial(run_unless_passed, progress=progress, is_alone=len(names) == 1), names))
 
 
 def build_summary(results: Sequence[StepResult]) -> Table:
@@ -114,9 +150,7 @@ def build_summary(results: Sequence[StepResult]) -> Table:
     for column in ("step", "minutes", "result"):
         summary.add_column(column)
     for step in results:
-        summary.add_row(
-            step.name, f"{step.seconds / 60:.1f}", "green" if step.code == 0 else f"failed ({step.code})"
-        )
+        summary.add_row(step.name, f"{step.seconds / 60:.1f}", step.describe())
     return summary
 
 
@@ -126,10 +160,17 @@ def main() -> int:
     if unknown := set(wanted) - STEPS.keys():
         sys.stderr.write(f"There is no step {min(unknown)}: choose from {', '.join(STEPS)}.\n")
         return 2
-    results = [run(name, is_alone=True) for name in wanted if name not in COMPUTING_STEPS]
-    results += run_side_by_side([name for name in wanted if name in COMPUTING_STEPS])
+    progress = None if sys.argv[1:] else find_progress_folder()
+    results = [
+        run_unless_passed(name, progress, is_alone=True) for name in wanted if name not in COMPUTING_STEPS
+    ]
+    results += run_side_by_side([name for name in wanted if name in COMPUTING_STEPS], progress)
     Console().print(build_summary(results))
-    return int(any(step.code for step in results))
+    if any(step.code for step in results):
+        return 1
+    if progress is not None:
+        shutil.rmtree(progress, ignore_errors=True)
+    return 0
 
 
 if __name__ == "__main__":

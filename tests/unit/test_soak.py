@@ -1,6 +1,7 @@
 """How `make soak` runs its steps."""
 
 import os
+import subprocess
 import sys
 
 import pytest
@@ -9,8 +10,26 @@ import soak
 pytestmark = pytest.mark.processes
 
 
+def commit(checkout):
+    identity = "-c", "user.name=test", "-c", "user.email=test@example.com"
+    subprocess.run(("git", "add", "."), cwd=checkout, check=True)
+    subprocess.run(
+        ("git", *identity, "commit", "-q", "--allow-empty", "-m", "test"), cwd=checkout, check=True
+    )
+
+
 @pytest.fixture
-def run_soak(monkeypatch):
+def checkout(tmp_path, monkeypatch):
+    root = tmp_path / "checkout"
+    subprocess.run(("git", "init", "-q", root), check=True)
+    (root / ".gitignore").write_text(".setup/\n", "utf-8")
+    commit(root)
+    monkeypatch.setattr(soak, "ROOT", root)
+    return root
+
+
+@pytest.fixture
+def run_soak(monkeypatch, checkout):
     def run(real_time, computing):
         steps = {
             name: ("timeout", "20", "sh", "-c", script) for name, script in (real_time | computing).items()
@@ -42,3 +61,42 @@ def test_a_failed_step_fails_the_run_and_stops_no_other_step(run_soak, failing, 
     summary = capfd.readouterr().out
     assert summary.count("failed (3)") == 1
     assert summary.count("green") == 2
+
+
+@pytest.mark.parametrize(
+    ("change", "repeats"), [("nothing", False), ("commit", True), ("file", True), ("setting", True)]
+)
+def test_a_run_continues_a_failed_one_only_if_nothing_has_changed(
+    run_soak, checkout, tmp_path, monkeypatch, change, repeats
+):
+    runs = tmp_path / "runs"
+    passing = {"passing": f"printf x >> '{runs}'"}
+    assert run_soak(passing, {"other": "false"}) == 1
+    if change == "commit":
+        commit(checkout)
+    elif change == "file":
+        (checkout / "new.py").touch()
+    elif change == "setting":
+        monkeypatch.setenv("SEEDS", "7")
+
+    assert run_soak(passing, {"other": "false"}) == 1
+    assert runs.read_text("utf-8") == ("xx" if repeats else "x")
+
+
+def test_a_run_starts_afresh_once_every_step_has_passed(run_soak, tmp_path, capfd):
+    runs = tmp_path / "runs"
+    passing = {"passing": f"printf x >> '{runs}'"}
+    assert run_soak(passing, {"other": "false"}) == 1
+    assert run_soak(passing, {"other": "true"}) == 0
+    assert "passing: not repeated, because it has passed on this commit" in capfd.readouterr().out
+
+    assert run_soak(passing, {"other": "true"}) == 0
+    assert runs.read_text("utf-8") == "xx"
+
+
+def test_a_step_counts_for_no_commit_if_a_file_changes_while_it_runs(run_soak, checkout, capfd):
+    assert run_soak({"editing": "touch new.py"}, {"other": "false"}) == 1
+    (checkout / "new.py").unlink()
+
+    assert run_soak({"editing": "exit 3"}, {"other": "true"}) == 1
+    assert "failed (3)" in capfd.readouterr().out
