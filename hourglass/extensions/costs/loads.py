@@ -21,13 +21,13 @@ from hourglass.extensions.costs.executions import (
     Cost,
     Tariff,
     TimerCosts,
-    count_peak_day,
     estimate_execution,
     idle_duration_s,
 )
 from hourglass.workflow.authoring.start_rules import StartRule, list_timings, schedule_kind_of
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.schedules.occurrences import count_peak_starts
+from hourglass.workflow.schedules.daily_starts import count_peak_day_occurrences
+from hourglass.workflow.schedules.occurrences import count_peak_occurrences
 from hourglass.workflow.schedules.runway import SPARE_ACTIONS
 from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, ScheduleKind
 from hourglass.workflow.streams.series import alarm_plan_of, interval_of
@@ -81,9 +81,10 @@ class Load:
     idle_day: Cost
     peak_day: Cost
     """The idle day on which the schedules start the most executions. `idle_day` is the average."""
+    spread_day: Cost
+    """`idle_day` if the occurrences were evenly spaced. It errs high for a burst that executions partly skip."""
     idle_starts: float
-    idle_execution: Cost
-    """A timer's execution without an action."""
+    """The starts of `spread_day`."""
     action: Cost
     busy_actions: float
     execution: Cost
@@ -114,8 +115,8 @@ class Load:
             definition=definition,
             idle_day=timers.idle_day,
             peak_day=timers.peak_day,
+            spread_day=timers.spread_day,
             idle_starts=timers.idle_starts,
-            idle_execution=timers.idle_execution,
             action=execution if on_demand else timers.action,
             busy_actions=timers.busy_actions + on_demand * BUSY_DAY_STARTS,
             execution=execution,
@@ -136,8 +137,8 @@ class _TimerLoad:
 
     idle_day: Cost = field(default_factory=Cost)
     peak_day: Cost = field(default_factory=Cost)
+    spread_day: Cost = field(default_factory=Cost)
     idle_starts: float = 0.0
-    idle_execution: Cost = field(default_factory=Cost)
     action: Cost = field(default_factory=Cost)
     busy_actions: float = 0.0
 
@@ -147,23 +148,26 @@ class _TimerLoad:
             return cls()
         costs = TimerCosts.of(service.definition, service.schedules, tariff)
         month = costs.estimate_average_month()
+        spread_month = costs.estimate_spread_month()
         peak_month = costs.estimate_peak_month()
         return cls(
             idle_day=month.idle.times(1 / MONTH_DAYS),
             peak_day=peak_month.idle.times(1 / MONTH_DAYS),
-            idle_starts=month.executions / MONTH_DAYS,
-            idle_execution=costs.fixed + costs.ticking,
+            spread_day=spread_month.idle.times(1 / MONTH_DAYS),
+            idle_starts=spread_month.executions / MONTH_DAYS,
             action=costs.action or Cost(),
             busy_actions=_count_busy_actions(service, peak_month.executions / MONTH_DAYS),
         )
 
 
-def _count_busy_actions(service: Service, peak_starts: float) -> float:
-    """Return the timers' actions on a busy day. Without an alarm, each of that day's `peak_starts` can act."""
+def _count_busy_actions(service: Service, peak_day_starts: float) -> float:
+    """Return the timers' actions on a busy day. Without an alarm, each of the `peak_day_starts` can act."""
     gaps_s = [interval_of(phase) for phase in service.definition.phases if alarm_plan_of(phase)]
     most_per_schedule = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
-    actions = sum(min(most_per_schedule, count_peak_day(schedule)) for schedule in service.schedules)
-    return actions if gaps_s else max(actions, peak_starts)
+    actions = sum(
+        min(most_per_schedule, count_peak_day_occurrences(schedule)) for schedule in service.schedules
+    )
+    return actions if gaps_s else max(actions, peak_day_starts)
 
 
 def _count_on_demand_sources(service: Service) -> int:
@@ -188,7 +192,7 @@ def _sum_day_tick_fees(definition: WorkflowDefinition, terms: Terms) -> int:
 def _count_overlapping(schedules: Sequence[Schedule], window_s: int) -> int:
     """Return the most running executions that the schedules can have started within one window."""
     return sum(
-        max(1, count_peak_starts(schedule, window_s)) if schedule.overlap is Overlap.START else 1
+        max(1, count_peak_occurrences(schedule, window_s)) if schedule.overlap is Overlap.START else 1
         for schedule in schedules
     )
 

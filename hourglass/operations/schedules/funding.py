@@ -11,14 +11,18 @@ from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
 from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.fees.earlier.meter import StreamMeter
-from hourglass.extensions.schedules.contracts.budget import START_GAS, count_peak_day_starts, peak_starts
+from hourglass.extensions.schedules.contracts.budget import (
+    START_GAS,
+    count_starts_without_actions,
+    count_worst_case_starts,
+)
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.project.contract_addresses import PROJECT
-from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import Schedule, longest_stream_s
+from hourglass.workflow.schedules.terms import Schedule
 
 
 async def find_funding_warnings(
@@ -33,8 +37,8 @@ async def find_funding_warnings(
 ) -> list[str]:
     """Return the `funding_warnings` at the chain's current prices."""
     start_wei, gas_price_wei = await estimate_start(chain, workflow, initiator, schedule, limits)
-    starts_per_day = expected_starts_per_day(workflow.definition, schedule)
-    peak = peak_starts(workflow.definition, schedule) if is_declared else 0
+    starts_per_day = count_starts_without_actions(workflow.definition, schedule)
+    peak = count_worst_case_starts(workflow.definition, schedule) if is_declared else 0
     return list(
         funding_warnings(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei, is_declared, peak)
     )
@@ -43,11 +47,6 @@ async def find_funding_warnings(
 def describe_allowance(starts: int) -> str:
     """Describe a daily limit by the starts that it allows. An alarm or event takes one start for each action."""
     return f"about {starts:,} {'start or action' if starts == 1 else 'starts or actions'} a day"
-
-
-def expected_starts_per_day(definition: WorkflowDefinition, schedule: Schedule | None) -> float:
-    """Return the starts of a timer's busiest day without alarms, or 1 for an event-driven schedule."""
-    return 1.0 if schedule is None else count_peak_day_starts(schedule, longest_stream_s(definition))
 
 
 async def estimate_start(

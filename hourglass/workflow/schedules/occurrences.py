@@ -111,14 +111,24 @@ def _measure_cron_gaps(cron: Cron) -> Gaps:
     return Gaps(min(gaps_s), max(gaps_s))
 
 
-def count_peak_starts(schedule: Schedule, window_s: int) -> int:
+def list_times_of_day(cron: Cron) -> list[int]:
+    """Return the occurrences of a day that the cron matches, in seconds after midnight."""
+    return [minute * MINUTE_S for minute in _matching_minutes(cron)]
+
+
+def measure_share_of_days(cron: Cron) -> float:
+    """Return the share of all days that the cron matches."""
+    return sum(_matching_days(cron)) / CALENDAR_CYCLE_DAYS
+
+
+def count_peak_occurrences(schedule: Schedule, window_s: int) -> int:
     """Return the most occurrences in any period of `window_s` seconds, which includes its start but not its end.
 
     The schedule's own start, end and number of runs are ignored, so the count is an upper bound for a short schedule.
     """
     if schedule.cron is None:
         return -(-window_s // schedule.interval_s)
-    times = [minute * MINUTE_S for minute in _matching_minutes(schedule.cron)]
+    times = list_times_of_day(schedule.cron)
     whole_days, rest_s = divmod(window_s, DAY_S)
     # A fullest window begins at an occurrence, and ends on one of the two days after its whole days.
     return max(

@@ -5,8 +5,9 @@ import re
 import pytest
 
 from hourglass import Context, Workflow
+from hourglass.extensions.schedules.contracts.budget import count_starts_without_actions
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.operations.schedules.funding import expected_starts_per_day, funding_warnings
+from hourglass.operations.schedules.funding import funding_warnings
 from hourglass.workflow.schedules.terms import build_schedule
 
 GWEI, ETHER = 10**9, 10**18
@@ -58,7 +59,7 @@ def test_a_running_stream_holds_off_the_next_start(overlap: str, starts: int) ->
     async def price(ctx: Context) -> int:
         return 7
 
-    assert expected_starts_per_day(workflow.compile(), build_schedule("1m", overlap=overlap)) == starts
+    assert count_starts_without_actions(workflow.compile(), build_schedule("1m", overlap=overlap)) == starts
 
 
 def test_a_limit_below_a_busy_days_starts_gets_a_warning() -> None:

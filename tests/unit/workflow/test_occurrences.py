@@ -13,7 +13,7 @@ from cronsim import CronSim
 from hourglass.workflow.schedules.occurrences import (
     Gaps,
     NextOccurrence,
-    count_peak_starts,
+    count_peak_occurrences,
     find_due_occurrence,
     measure_gap_before,
     measure_gaps,
@@ -99,7 +99,7 @@ def test_the_peak_of_generated_schedules_is_that_of_their_listed_occurrences() -
         del times[0]
         gaps_s = [draw.choice(times[1:4]) - times[0] + offset_s for offset_s in (-1, 0, 1)]
         for window_s in (0, 1, DAY_S, *gaps_s, *draw.sample(range(21 * DAY_S), 5)):
-            assert count_peak_starts(schedule, window_s) == count_by_brute_force(times, window_s), (
+            assert count_peak_occurrences(schedule, window_s) == count_by_brute_force(times, window_s), (
                 when,
                 window_s,
             )
@@ -120,7 +120,7 @@ def test_the_peak_of_generated_schedules_is_that_of_their_listed_occurrences() -
     ],
 )
 def test_the_peak_of_a_cron_covers_every_date(cron: str, window_s: int, peak: int) -> None:
-    assert count_peak_starts(build_schedule(cron), window_s) == peak
+    assert count_peak_occurrences(build_schedule(cron), window_s) == peak
 
 
 @pytest.mark.parametrize(

@@ -8,11 +8,11 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
-from hourglass.extensions.costs.executions import Tariff, count_peak_day
+from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.costs.loads import BUSY_DAY_STARTS, Load, Pricing, Service
-from hourglass.extensions.costs.uneven_timers import StartCalendar, TimerSpending
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.watching import is_watcher
+from hourglass.workflow.schedules.daily_starts import count_peak_day_occurrences, count_peak_day_starts
 from hourglass.workflow.schedules.runway import (
     SpendingRate,
 )
@@ -70,9 +70,6 @@ class Funding:
     """The error with which the vault would reject a start from `sponsor`, or an empty string."""
     storage: StoragePrices = STANDARD_PRICES
     _loads: dict[Schedule | None, Load] = field(default_factory=dict, init=False, repr=False, compare=False)
-    _calendars: dict[tuple[Schedule, int], StartCalendar | None] = field(
-        default_factory=dict, init=False, repr=False, compare=False
-    )
 
     @property
     def tariff(self) -> Tariff:
@@ -89,15 +86,6 @@ class Funding:
             timers = () if timing is None else (replace(timing, runs=UNLIMITED_RUNS),)
             self._loads[timing] = Load.of(Service(self.definition, timers, int(timing is None)), self.tariff)
         return self._loads[timing]
-
-    def calendar(self, timing: Schedule | None, duration_s: int) -> StartCalendar | None:
-        """Return the calendar of an uneven timer, and otherwise None. An aggregator needs it at every poll."""
-        if timing is None or timing.cron is None:
-            return None
-        key = (replace(timing, runs=UNLIMITED_RUNS), duration_s)
-        if key not in self._calendars:
-            self._calendars[key] = StartCalendar.of(*key)
-        return self._calendars[key]
 
     def needed_wei(self, base_fee_wei: int) -> int:
         """Return the balance without which one sponsored start fails."""
@@ -132,22 +120,16 @@ class Demand:
     further: SpendingRate
     """The cost of the recorded starts that its timing does not explain."""
     start_wei: int
-    timer: TimerSpending | None = None
-    """Set for an uneven timer, whose calendar replaces `idle_wei` in a forecast."""
 
     @property
     def idle_wei(self) -> int:
-        """The cost of a day without actions, as `workflow validate` and `release publish` show it."""
-        return self.pricing.charge(self.load, self.load.idle_day)
+        """The cost of an average day without actions. It errs high for a burst that executions partly skip."""
+        return self.pricing.charge(self.load, self.load.spread_day)
 
     @property
     def daily_wei(self) -> int:
-        """The average cost of a day, if the schedule goes on as it did recently."""
-        routine_wei = self.idle_wei
-        if self.timer is not None:
-            idle_start_wei = self.pricing.charge(self.load, self.load.idle_execution)
-            routine_wei += int((self.timer.start_wei - idle_start_wei) * self.load.idle_starts)
-        return routine_wei + int(self.further.daily_wei)
+        """The cost of a day like the recent ones."""
+        return self.idle_wei + int(self.further.daily_wei)
 
 
 def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) -> bool:
@@ -155,34 +137,33 @@ def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) ->
     return timing is None or (timing.overlap is not Overlap.START and is_watcher(definition))
 
 
-def count_peak_day_starts(timing: Schedule, duration_s: int) -> float:
-    """Return the starts of a timer's busiest day. Unless executions overlap, each holds off the next one."""
-    if timing.overlap is Overlap.START or not duration_s:
-        return count_peak_day(timing)
-    return min(count_peak_day(timing), DAY_S / duration_s)
+def count_starts_without_actions(definition: WorkflowDefinition, timing: Schedule | None) -> float:
+    """Return the starts of a timer's busiest day if no alarm ends a stream, or 1 for an event schedule."""
+    return 1.0 if timing is None else count_peak_day_starts(timing, longest_stream_s(definition))
 
 
-def busy_day_starts(definition: WorkflowDefinition, timing: Schedule | None) -> float:
-    """Return the starts that a schedule should be able to pay for in one day."""
+def count_starts_with_actions(definition: WorkflowDefinition, timing: Schedule | None) -> float:
+    """Return the starts of a schedule's busiest day, with those of a busy day's alarms or events."""
     if timing is None:
         return BUSY_DAY_STARTS
-    stream_s = longest_stream_s(definition)
     if not starts_on_demand(definition, timing):
-        return count_peak_day_starts(timing, stream_s)
+        return count_starts_without_actions(definition, timing)
     idle = count_peak_day_starts(timing, find_idle_s(definition))
-    return min(count_peak_day(timing), int(idle) + BUSY_DAY_STARTS)
+    return min(count_peak_day_occurrences(timing), int(idle) + BUSY_DAY_STARTS)
 
 
-def peak_starts(definition: WorkflowDefinition, timing: Schedule | None) -> int:
+def count_worst_case_starts(definition: WorkflowDefinition, timing: Schedule | None) -> int:
     """Return the starts of a busy day, or of a day with a persistent alarm if those are more."""
-    return max(int(busy_day_starts(definition, timing)), _persistent_alarm_starts(definition, timing))
+    return max(
+        int(count_starts_with_actions(definition, timing)), _persistent_alarm_starts(definition, timing)
+    )
 
 
 def _persistent_alarm_starts(definition: WorkflowDefinition, timing: Schedule | None) -> int:
     depths = [plan.depth for plan in map(alarm_plan_of, definition.phases) if plan]
     if timing is None or not depths:
         return 0
-    return min(most_actions(DAY_S, max(depths)) + SPARE_STARTS, ceil(count_peak_day(timing)))
+    return min(most_actions(DAY_S, max(depths)) + SPARE_STARTS, ceil(count_peak_day_occurrences(timing)))
 
 
 def default_daily_limit(
@@ -196,7 +177,7 @@ def default_daily_limit(
 
     The limit may exceed the deposit, so that a top-up is enough to restart a schedule that began with little ether.
     """
-    starts = ceil(max(1, busy_day_starts(definition, timing)) * LIMIT_MARGIN)
+    starts = ceil(max(1, count_starts_with_actions(definition, timing)) * LIMIT_MARGIN)
     starts = max(starts, _persistent_alarm_starts(definition, timing))
     gas_wei = START_GAS * gas_price_wei
     return max(deposit_wei // DEFAULT_DEPOSIT_DAYS, starts * (fee_wei + gas_wei) + GAS_SPIKE_FACTOR * gas_wei)

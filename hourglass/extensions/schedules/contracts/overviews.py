@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import cache
 from typing import Any
 
 from hourglass.chain.calls import FeeQuote
@@ -14,11 +13,10 @@ from hourglass.extensions.schedules.contracts.budget import MIN_START_GAS, Deman
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
-from hourglass.extensions.schedules.payers.balance import BalancePayer, forecast_balance
+from hourglass.extensions.schedules.payers.balance import BalancePayer
 from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.runway import Runway
 from hourglass.workflow.schedules.terms import RecentSpending, Schedule
 
 NEVER = 2**40 - 1
@@ -92,19 +90,12 @@ def share_balances(overviews: Iterable[ScheduleOverview]) -> list[ScheduleOvervi
     for overview in listed:
         if overview.demand is not None and overview.is_active:
             demands.setdefault(overview.owner, []).append(overview.demand)
-
-    @cache
-    def forecast(owner: Address, sponsor: PayerAccount, now: int) -> Runway:
-        return forecast_balance(sponsor, demands[owner], now)
-
-    def share(overview: ScheduleOverview) -> ScheduleOverview:
-        sponsor = overview.sponsor
-        if not (sponsor and overview.demand and overview.usage) or len(demands.get(overview.owner, [])) < 2:
-            return overview
-        runway = forecast(overview.owner, sponsor, overview.usage.now)
-        return BalancePayer(overview, sponsor).apply_runway(runway, overview.demand)
-
-    return list(map(share, listed))
+    return [
+        BalancePayer(overview, overview.sponsor).share(shared)
+        if overview.sponsor and overview.demand and len(shared := demands.get(overview.owner, [])) > 1
+        else overview
+        for overview in listed
+    ]
 
 
 def decode_spending(spending: tuple[Any, ...]) -> RecentSpending:

@@ -6,8 +6,6 @@ from typing import assert_never
 
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.extensions.costs.executions import idle_duration_s
-from hourglass.extensions.costs.uneven_timers import TimerSpending, find_first_unpaid, forecast_timers
 from hourglass.extensions.schedules.contracts.budget import Demand, Funding, Usage, starts_on_demand
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.payers.base import SchedulePayer, format_ether
@@ -18,6 +16,7 @@ from hourglass.workflow.schedules.runway import (
     SURGE_PAYMENTS,
     Runway,
     SpendingRate,
+    forecast_runway,
     measure_spending,
 )
 from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind
@@ -51,7 +50,7 @@ class BalancePayer(SchedulePayer):
         counted_wei = funding.tariff.start_gas(usage.timing is None) * usage.gas_price_wei
         starts = usage.per_day_wei // max(1, counted_wei)
         return replace(
-            self.apply_runway(forecast_balance(account, [demand], usage.now), demand),
+            self.share([demand]),
             demand=demand,
             counted_wei=counted_wei,
             obstacle=funding.obstacle if is_current and not has_ended else "",
@@ -60,11 +59,11 @@ class BalancePayer(SchedulePayer):
             starts_per_day=min(starts, account.budget // start_wei) if start_wei else None,
         )
 
-    def apply_runway(self, runway: Runway, demand: Demand) -> ScheduleOverview:
-        """Return the schedule with the time from which the balance may fail it. `demand` is the schedule's own."""
+    def share(self, demands: Sequence[Demand]) -> ScheduleOverview:
+        """Return the schedule with the forecast for all of these demands on the balance."""
         assert self.schedule.usage is not None
-        calendar = None if demand.timer is None else demand.timer.calendar
-        until = find_first_unpaid(runway.until, self.schedule.usage.now, self.schedule.next_at, calendar)
+        runway = forecast_balance(self.account, demands, self.schedule.usage.now)
+        until = runway.until and max(runway.until, self.schedule.next_at or 0)
         return replace(self.schedule, lasts_until=until, is_too_early=runway.is_too_early)
 
     def foresee_obstacle(self, usage: Usage) -> str:
@@ -128,67 +127,30 @@ def estimate_demand(usage: Usage, funding: Funding) -> Demand:
     load = funding.load(timing)
     # The schedule records only the gas of its starts, to which an execution's other costs are proportional.
     recorded_wei = max(1, tariff.start_gas(timing is None) * pricing.gas_price)
+    recorded = measure_spending(usage.spent, usage.now, recorded_wei, load.idle_starts)
     # A timer's further start ends the previous stream, so it adds no ticks.
     further_wei = pricing.charge(load, load.action if timing is None else load.whole_execution)
-    calendar = (
-        funding.calendar(timing, idle_duration_s(funding.definition)) if timing and timing.cron else None
-    )
-    if calendar is None:
-        timer = None
-        recorded = measure_spending(usage.spent, usage.now, recorded_wei, load.idle_starts)
-    else:
-        excess_wei, recorded = calendar.measure_further(usage.spent, usage.now, recorded_wei)
-        idle_wei = pricing.charge(load, load.idle_execution)
-        timer = TimerSpending(calendar, idle_wei + excess_wei * further_wei / recorded_wei)
     further = SpendingRate(
         recorded.daily_wei * further_wei / recorded_wei,
         recorded.is_too_early and starts_on_demand(funding.definition, timing),
     )
-    return Demand(pricing, load, further, pricing.charge(load, load.execution), timer)
+    return Demand(pricing, load, further, pricing.charge(load, load.execution))
 
 
-def forecast_balance(sponsor: PayerAccount, demands: Sequence[Demand], now: int) -> Runway:
+def forecast_balance(sponsor: PayerAccount, demands: Sequence[Demand], start: int) -> Runway:
     """Return the time from which a balance may fail to pay for a start of these schedules."""
-    idle_wei = sum(demand.idle_wei for demand in demands if demand.timer is None)
-    steady_wei = idle_wei + sum(int(demand.further.daily_wei) for demand in demands)
-    timers, further_wei = _attribute_spending(sponsor.spent_today, demands, now)
-    surge_wei = further_wei - SURGE_PAYMENTS * max(demand.start_wei for demand in demands)
-    is_surge = surge_wei > SURGE_FACTOR * sum(demand.daily_wei for demand in demands)
+    idle_wei = sum(demand.idle_wei for demand in demands)
+    daily_wei = sum(demand.daily_wei for demand in demands)
+    # Today's spending also shows what no schedule's record does, such as the owner's own starts. A long stream pays for
+    # all of its ticks on one day.
+    busiest_wei = sum(demand.idle_wei * max(1, 1 / (demand.load.idle_starts or 1)) for demand in demands)
+    further_wei = max(0, sponsor.spent_today - busiest_wei * ROUTINE_TOLERANCE)
+    is_surge = (
+        further_wei - SURGE_PAYMENTS * max(demand.start_wei for demand in demands) > SURGE_FACTOR * daily_wei
+    )
     rate = SpendingRate(
-        max(min(steady_wei, sponsor.budget), further_wei and idle_wei + further_wei),
+        max(min(daily_wei, sponsor.budget), further_wei and idle_wei + further_wei),
         is_surge or any(demand.further.is_too_early for demand in demands),
     )
     reserve_wei = max(demand.pricing.reserve([demand.load]) for demand in demands)
-    timers = [timer.within(sponsor.budget, timer.start_wei) for timer in timers]
-    return forecast_timers(sponsor.balance - reserve_wei, rate, timers, now)
-
-
-def _attribute_spending(
-    today_wei: int, demands: Sequence[Demand], now: int
-) -> tuple[list[TimerSpending], float]:
-    """Return the uneven timers at today's cost of a start, and the rest of today's excess, which may recur daily.
-
-    Today's spending also shows what no schedule's record does, such as actions and the owner's own starts. An uneven
-    timer that has started today bears its share of the excess, which then recurs only with its starts.
-    """
-    # A long stream pays for all of its ticks on one day.
-    routine_wei = sum(
-        demand.idle_wei * max(1, 1 / (demand.load.idle_starts or 1))
-        for demand in demands
-        if demand.timer is None
-    )
-    timers = [demand.timer for demand in demands if demand.timer is not None]
-    counts = [timer.calendar.count_payable(now // DAY_S, now) for timer in timers]
-    due_wei = sum(timer.start_wei * count for timer, count in zip(timers, counts, strict=True))
-    # A missed occurrence can start on any later day.
-    late_wei = sum(timer.start_wei for timer in timers)
-    excess_wei = max(0, today_wei - (routine_wei + due_wei + late_wei) * ROUTINE_TOLERANCE)
-    if not (excess_wei and due_wei):
-        return timers, excess_wei
-    share = due_wei / (routine_wei + due_wei)
-    factor = today_wei / (routine_wei + due_wei)
-    repriced = [
-        replace(timer, start_wei=timer.start_wei * factor) if count else timer
-        for timer, count in zip(timers, counts, strict=True)
-    ]
-    return repriced, excess_wei * (1 - share)
+    return forecast_runway(sponsor.balance - reserve_wei, rate, start)

@@ -1,25 +1,21 @@
-"""Every limit, warning and forecast holds for a cron whose starts are unevenly spaced."""
+"""Limits, costs and forecasts for a cron whose starts are unevenly spaced."""
 
-from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import cached_property
-from itertools import islice, takewhile
 
 import pytest
-from cronsim import CronSim
 
 from hourglass import Context, Workflow
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF, estimate_month
-from hourglass.extensions.costs.loads import BUSY_DAY_STARTS, Service
-from hourglass.extensions.costs.uneven_timers import StartCalendar
+from hourglass.extensions.costs.loads import BUSY_DAY_STARTS, Load, Service
 from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
     Funding,
     Usage,
+    count_starts_without_actions,
+    count_worst_case_starts,
     default_daily_limit,
-    peak_starts,
 )
 from hourglass.extensions.schedules.contracts.overviews import apply_funding, apply_sponsor, share_balances
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
@@ -27,12 +23,12 @@ from hourglass.extensions.schedules.contracts.status import is_deposit_low
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.operations.review.forecast import Forecast, forecast
 from hourglass.operations.review.funding_review import DEPOSIT_RULE, FundingReview
-from hourglass.operations.schedules.funding import expected_starts_per_day, funding_warnings
+from hourglass.operations.schedules.funding import funding_warnings
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.runway import ALERT_MARGIN_S
-from hourglass.workflow.schedules.terms import DAY_S, RecentSpending, Schedule, build_schedule
+from hourglass.workflow.schedules.occurrences import next_occurrence_after
+from hourglass.workflow.schedules.terms import DAY_S, RecentSpending, build_schedule
 
 GWEI = 10**9
 ETHER = 10**18
@@ -41,7 +37,12 @@ PRICE_WEI = GWEI + LOWEST_REFUNDED_TIP_WEI
 TERMS = ASSUMED_TARIFF.terms
 OWNER = Address(b"o" * 20)
 NEW_YEAR = int(datetime(2026, 1, 1, tzinfo=UTC).timestamp())
-"""A Thursday. The 28-year cycle of calendars restarts on the next day."""
+MONDAY = NEW_YEAR + 4 * DAY_S
+TODAY = MONDAY // DAY_S
+HOUR_S = 3_600
+NO_SPENDING = RecentSpending()
+START_WEI = ASSUMED_TARIFF.start_gas() * PRICE_WEI
+"""The amount that a sponsored timer records for a start."""
 MONTHLY = "*/5 * 1 * *"
 BUSY_DAYS = {
     MONTHLY: 288,
@@ -56,11 +57,6 @@ uneven = pytest.mark.parametrize("when", BUSY_DAYS)
 both_payers = pytest.mark.parametrize("is_sponsored", [True, False], ids=["balance", "own deposit"])
 
 
-def list_occurrences(when: str, after: int, count: int) -> list[int]:
-    """Return a cron's next occurrences according to an independent implementation."""
-    return [int(at.timestamp()) for at in islice(CronSim(when, datetime.fromtimestamp(after, UTC)), count)]
-
-
 def build_report() -> WorkflowDefinition:
     workflow = Workflow("report", operator_set=1, threshold="66.67%")
 
@@ -71,66 +67,56 @@ def build_report() -> WorkflowDefinition:
     return workflow.compile()
 
 
-@dataclass
-class Timer:
-    """A schedule whose executions cost exactly their estimate."""
+def build_stream(timeout: str) -> WorkflowDefinition:
+    workflow = Workflow("ticker", operator_set=1, threshold="66.67%")
 
-    when: str
-    is_sponsored: bool = True
-    limit_wei: int = 100 * ETHER
+    @workflow.continuous(interval="4m", timeout=timeout, tolerance=1, keep="latest")
+    async def price(ctx: Context) -> int:
+        return 1
 
-    @cached_property
-    def timing(self) -> Schedule:
-        return build_schedule(self.when)
+    return workflow.compile()
 
-    @cached_property
-    def funding(self) -> Funding:
-        definition = build_report()
-        return (
-            Funding(definition, TERMS.quote(definition), terms=TERMS)
-            if self.is_sponsored
-            else Funding(definition, FEE_WEI)
-        )
 
-    @cached_property
-    def published(self) -> Forecast:
-        return forecast([Service(self.funding.definition, [self.timing])], ASSUMED_TARIFF, GWEI)
+@pytest.fixture
+def monitor(monkeypatch: pytest.MonkeyPatch) -> WorkflowDefinition:
+    monkeypatch.syspath_prepend(TEMPLATES / "security-monitor")
+    return load_workflow(str(TEMPLATES / "security-monitor" / "workflow.py")).compile()
 
-    @property
-    def recorded_wei(self) -> int:
-        return self.funding.tariff.start_gas() * PRICE_WEI + (0 if self.is_sponsored else FEE_WEI)
 
-    @property
-    def start_wei(self) -> int:
-        return self.published.peak_day // BUSY_DAYS[self.when] if self.is_sponsored else self.recorded_wei
+def predict(definition: WorkflowDefinition, when: str | int) -> Forecast:
+    """Return the forecast of `workflow validate` and `release publish`."""
+    return forecast([Service(definition, [build_schedule(when)])], ASSUMED_TARIFF, GWEI)
 
-    def paying_for(self, starts: int) -> int:
-        """Return funds with which this many starts succeed, and the next one fails."""
-        reserve_wei = self.published.reserve if self.is_sponsored else self.start_wei
-        return reserve_wei + starts * self.start_wei - self.start_wei // 2
 
-    def read(
-        self, funds_wei: int, now: int, past: list[int], cost: int = 1, today_cost: int = 1
-    ) -> ScheduleOverview:
-        """Return the forecast after these starts, whose record and whose charges were multiples of the estimate."""
-        spent = RecentSpending()
-        for at in past:
-            spent = spent.with_day(at // DAY_S, spent.spent_on_day(at) + cost * self.recorded_wei)
-        today_wei = sum(today_cost * self.start_wei for at in past if at // DAY_S == now // DAY_S)
-        overview = ScheduleOverview(
-            Address(self.when.encode().ljust(20)),
-            OWNER,
-            OWNER,
-            "report",
-            list_occurrences(self.when, now, 1)[0],
-            False,
-            0 if self.is_sponsored else funds_wei,
-            usage=Usage(now, self.timing, spent, self.limit_wei, PRICE_WEI),
-        )
-        if not self.is_sponsored:
-            return apply_funding(overview, self.funding)
-        payer = PayerAccount(funds_wei, self.limit_wei, today_wei, 0)
-        return apply_funding(apply_sponsor(overview, payer), replace(self.funding, sponsor=payer))
+def read(
+    definition: WorkflowDefinition,
+    when: str | None,
+    now: int,
+    payer: PayerAccount | None = None,
+    spent: RecentSpending = NO_SPENDING,
+    deposit_wei: int = 0,
+    number: int = 1,
+) -> ScheduleOverview:
+    """Return a schedule as `status` shows it. It awaits events without `when`, and has a deposit without `payer`."""
+    timing = when and build_schedule(when, payload=bytes([number]))
+    overview = ScheduleOverview(
+        Address(bytes([number]) * 20),
+        OWNER,
+        OWNER,
+        definition.name,
+        timing and next_occurrence_after(timing, now),
+        False,
+        deposit_wei,
+        awaits=None if timing else object(),
+        usage=Usage(now, timing, spent, 100 * ETHER, PRICE_WEI),
+    )
+    funding = Funding(definition, TERMS.quote(definition), terms=TERMS, sponsor=payer)
+    return apply_funding(apply_sponsor(overview, payer) if payer else overview, funding)
+
+
+def price_execution(definition: WorkflowDefinition, when: str | None = "1h") -> int:
+    """Return the wei that one execution takes from a balance."""
+    return read(definition, when, MONDAY, PayerAccount(ETHER, ETHER, 0, 0)).start_wei
 
 
 # ── Limits ────────────────────────────────────────────────────────────────────────────────────────────
@@ -138,40 +124,41 @@ class Timer:
 
 @uneven
 def test_every_daily_limit_pays_for_the_busiest_day_or_warns(when: str) -> None:
-    timer = Timer(when)
-    definition = timer.funding.definition
+    definition = build_report()
+    timing = build_schedule(when)
     starts = BUSY_DAYS[when]
     start_wei = FEE_WEI + START_GAS * GWEI
 
     def warnings(limit_wei: int) -> list[str]:
-        expected = expected_starts_per_day(definition, timer.timing)
+        expected = count_starts_without_actions(definition, timing)
         return list(funding_warnings(expected, start_wei, GWEI, SpendingLimits(limit_wei, GWEI), ETHER))
 
-    default_wei = default_daily_limit(definition, timer.timing, ETHER, FEE_WEI, GWEI)
+    default_wei = default_daily_limit(definition, timing, ETHER, FEE_WEI, GWEI)
     assert default_wei >= starts * start_wei
     assert default_wei == default_daily_limit(
         definition, build_schedule(DAY_S // starts), ETHER, FEE_WEI, GWEI
     )
     assert (len(warnings(starts * start_wei - 1)), warnings(starts * start_wei)) == (1, [])
-    even = forecast([Service(definition, [build_schedule(DAY_S // starts)])], ASSUMED_TARIFF, GWEI)
-    assert timer.published.least_budget == even.least_budget
-    assert timer.published.advised_budget == even.advised_budget
+    outlook = predict(definition, when)
+    even = predict(definition, DAY_S // starts)
+    assert outlook.least_budget == even.least_budget
+    assert outlook.advised_budget == even.advised_budget
 
 
 @uneven
 def test_a_monitors_limit_pays_for_the_alarms_of_a_matching_day(
-    when: str, monkeypatch: pytest.MonkeyPatch
+    when: str, monitor: WorkflowDefinition
 ) -> None:
-    monkeypatch.syspath_prepend(TEMPLATES / "security-monitor")
-    definition = load_workflow(str(TEMPLATES / "security-monitor" / "workflow.py")).compile()
     timing = build_schedule(when)
     even = build_schedule(DAY_S // BUSY_DAYS[when])
-    assert peak_starts(definition, timing) == peak_starts(definition, even) > BUSY_DAY_STARTS
-    assert default_daily_limit(definition, timing, 0, 1, 0) == default_daily_limit(definition, even, 0, 1, 0)
+    assert (
+        count_worst_case_starts(monitor, timing) == count_worst_case_starts(monitor, even) > BUSY_DAY_STARTS
+    )
+    assert default_daily_limit(monitor, timing, 0, 1, 0) == default_daily_limit(monitor, even, 0, 1, 0)
 
 
 def test_validate_warns_of_a_balance_that_lasts_months_on_average_but_not_one_busy_day() -> None:
-    outlook = Timer("* * 1 1 *").published
+    outlook = predict(build_report(), "* * 1 1 *")
     needed_wei = outlook.least_balance + outlook.peak_day
     assert outlook.spike_balance < needed_wei - 1
     assert outlook.days(needed_wei - 1, 1) > 300
@@ -179,108 +166,168 @@ def test_validate_warns_of_a_balance_that_lasts_months_on_average_but_not_one_bu
     assert not list(FundingReview(outlook, needed_wei).findings())
 
 
-# ── Forecasts ─────────────────────────────────────────────────────────────────────────────────────────
-
-
-@uneven
-@both_payers
-def test_the_forecast_names_the_first_unpaid_start_at_any_time(when: str, is_sponsored: bool) -> None:
-    timer = Timer(when, is_sponsored)
-    per_day = BUSY_DAYS[when]
-    starts = list_occurrences(when, NEW_YEAR - 1, 6 * per_day)
-    for paid in (5 * per_day // 2, 4 * per_day):
-        unpaid_at = starts[paid]
-        during = [starts[index] + 1 for index in (0, per_day // 2, per_day - 1, 2 * per_day - 1)]
-        after = [starts[per_day - 1] + DAY_S, unpaid_at - ALERT_MARGIN_S - 1, unpaid_at - ALERT_MARGIN_S]
-        for now in (*during, *after):
-            past = list(takewhile(now.__ge__, starts))
-            if now < starts[0]:
-                continue  # The list of starts begins later.
-            schedule = timer.read(timer.paying_for(paid - len(past)), now, past)
-            assert schedule.lasts_until == unpaid_at, (paid, now)
-            assert is_deposit_low(schedule, now) == (unpaid_at - now <= ALERT_MARGIN_S)
-
-
-@both_payers
-def test_an_expensive_busy_day_recurs_only_on_the_next_busy_day(is_sponsored: bool) -> None:
-    timer = Timer(MONTHLY, is_sponsored)
-    starts = list_occurrences(MONTHLY, NEW_YEAR - 1, 2 * 288)
-    for now in (starts[287] + 1, starts[287] + 10 * DAY_S):
-        schedule = timer.read(timer.paying_for(300), now, starts[:288], cost=3, today_cost=3)
-        assert schedule.lasts_until == starts[288 + 100]
-
-
-def test_charges_beyond_the_estimate_recur_only_on_the_next_busy_day() -> None:
-    timer = Timer(MONTHLY)
-    starts = list_occurrences(MONTHLY, NEW_YEAR - 1, 2 * 288)
-    schedule = timer.read(timer.paying_for(300), starts[287] + 1, starts[:288], today_cost=3)
-    assert schedule.lasts_until == starts[288 + 100]
-
-
-@both_payers
-def test_starts_on_a_day_that_the_cron_skips_may_recur_daily(is_sponsored: bool) -> None:
-    timer = Timer(MONTHLY, is_sponsored)
-    now = NEW_YEAR + 10 * DAY_S + 3_600
-    funds_wei = timer.paying_for(1_000)
-    next_busy_day = NEW_YEAR + 31 * DAY_S
-    assert timer.read(funds_wei, now, [now] * 100).lasts_until == next_busy_day
-    assert timer.read(funds_wei, now, [now]).lasts_until > next_busy_day + 80 * DAY_S, (
-        "one start may be a late one"
-    )
-
-
-@both_payers
-def test_a_busy_day_spends_no_more_than_the_daily_limit(is_sponsored: bool) -> None:
-    timer = Timer(MONTHLY, is_sponsored)
-    timer.limit_wei = 100 * timer.start_wei - 1
-    starts = list_occurrences(MONTHLY, NEW_YEAR - 1, 3 * 288)
-    assert timer.read(timer.paying_for(250), NEW_YEAR - 1, []).lasts_until == starts[2 * 288 + 50]
-
-
-def test_a_steady_service_is_warned_before_another_services_busy_day_empties_their_balance() -> None:
-    monthly = Timer(MONTHLY)
-    now = NEW_YEAR - 2 * DAY_S
-    schedules = [timer.read(monthly.paying_for(200), now, []) for timer in (Timer("0 * * * *"), monthly)]
-    assert not is_deposit_low(schedules[0], now)
-    for schedule in share_balances(schedules):
-        assert NEW_YEAR < schedule.lasts_until < NEW_YEAR + DAY_S
-
-
-@pytest.mark.parametrize("when", ["1h", "1w", "@daily", "0 8 * * *", "*/15 * * * *"])
-def test_an_even_timer_has_no_calendar(when: str) -> None:
-    assert StartCalendar.of(build_schedule(when), 0) is None
-
-
 @pytest.mark.parametrize(
-    ("when", "overlap", "duration_s", "starts"),
+    ("when", "timeout", "starts"),
     [
-        ("*/5 9 * * 1", "start", 3_600, 4 * 12),
-        ("*/5 9 * * 1", "skip", 3_600, 4),
-        ("*/5 9 * * 1", "wait", 3_600, 4 * 2),
-        ("0 9 * * 1", "skip", 7 * DAY_S, 4),
-        ("0 9 * * 1-5", "skip", 7 * DAY_S, 5),
+        ("* 9 * * 1", "1h", 1),
+        ("0 9-17 * * *", "3h", 3),
+        ("0 0,8,16,17 * * *", "7h", 3),
+        ("0 0,7,14,21 * * *", "7h", 4),
     ],
 )
-def test_the_calendar_omits_the_occurrences_that_an_execution_holds_off(
-    when: str, overlap: str, duration_s: int, starts: int
-) -> None:
-    calendar = StartCalendar.of(build_schedule(when, overlap=overlap), duration_s)
-    assert calendar.count(NEW_YEAR, NEW_YEAR + 28 * DAY_S) == starts
+def test_the_busiest_day_has_the_executions_that_really_start(when: str, timeout: str, starts: int) -> None:
+    definition = build_stream(timeout)
+    timing = build_schedule(when)
+    assert Load.of(Service(definition, [timing]), ASSUMED_TARIFF).peak_day.results == pytest.approx(starts)
+    assert count_starts_without_actions(definition, timing) == starts
+    assert predict(definition, when).least_budget > starts * price_execution(definition)
 
 
-def test_the_calendar_counts_nothing_before_the_schedule_starts() -> None:
-    calendar = StartCalendar.of(build_schedule(MONTHLY, starts=datetime(2026, 1, 20, tzinfo=UTC)), 0)
-    assert calendar.find_next_start(NEW_YEAR - DAY_S) == NEW_YEAR + 31 * DAY_S
+def test_validate_does_not_warn_of_a_busy_day_that_the_balance_pays_ten_times() -> None:
+    definition = build_stream("1h")
+    outlook = predict(definition, "* 9 * * 1")
+    balance = outlook.reserve + 10 * price_execution(definition)
+    assert not [
+        finding for finding in FundingReview(outlook, balance).findings() if "busiest day" in finding.text
+    ]
 
 
 @pytest.mark.parametrize(("when", "executions"), [("* * 1 * *", 24), ("*/5 9 * * *", 30), ("* * * * *", 720)])
 def test_a_months_cost_omits_the_occurrences_of_a_burst_that_a_stream_skips(
     when: str, executions: int
 ) -> None:
-    workflow = Workflow("ticker", operator_set=1, threshold="66.67%")
+    assert estimate_month(build_stream("1h"), [build_schedule(when)], ASSUMED_TARIFF).executions == executions
 
-    @workflow.continuous(interval="1m", timeout="1h")
-    async def price(ctx: Context) -> int:
-        return 1
 
-    assert estimate_month(workflow.compile(), [build_schedule(when)], ASSUMED_TARIFF).executions == executions
+# ── Forecasts ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def warns_of_simultaneous_starts(when: str) -> bool:
+    """Return True if a warning comes an hour before 20 schedules are due, whose balance pays for 10 executions."""
+    definition = build_report()
+    payer = PayerAccount(10 * price_execution(definition), ETHER, 0, 0)
+    now = MONDAY + 8 * HOUR_S
+    schedules = share_balances(read(definition, when, now, payer, number=number) for number in range(1, 21))
+    return any(is_deposit_low(schedule, now) for schedule in schedules)
+
+
+def test_weekly_schedules_warn_before_the_simultaneous_starts_that_their_balance_cannot_pay() -> None:
+    assert warns_of_simultaneous_starts("0 9 * * 1")
+
+
+def test_a_monitors_deposit_warns_before_a_day_of_alarms_that_it_cannot_pay(
+    monitor: WorkflowDefinition,
+) -> None:
+    now = MONDAY - HOUR_S
+    when = "* 9-16 * * 1"
+    start_wei = read(monitor, when, now, deposit_wei=ETHER).start_wei
+    last_mondays = RecentSpending(TODAY - 7, 400 * start_wei, TODAY - 14, 400 * start_wei)
+    kept_wei = price_execution(monitor) - Load.of(Service(monitor), ASSUMED_TARIFF).execution.fee
+    assert 400 * kept_wei > 7 * start_wei, "the gas of that day alone exceeds the deposit"
+    assert is_deposit_low(read(monitor, when, now, spent=last_mondays, deposit_wei=7 * start_wei), now)
+
+
+@pytest.mark.parametrize("when", ["1w", "0 9 * * 1", "0 9 5 * *"])
+def test_the_forecast_ends_at_the_next_start_if_the_owner_has_spent_as_much_today_as_remains(
+    when: str,
+) -> None:
+    definition = build_report()
+    wei = 500 * price_execution(definition)
+    payer = PayerAccount(wei, 100 * ETHER, wei, 0)
+    schedule = read(definition, when, MONDAY + 12 * HOUR_S, payer, RecentSpending(TODAY, START_WEI))
+    assert schedule.lasts_until == schedule.next_at
+
+
+@pytest.mark.parametrize(("when", "timer_starts"), [("*/30 * * * *", 19), ("*/10 9-16 * * 1-5", 1)])
+def test_an_event_services_steady_spending_is_not_charged_to_each_start_of_a_cron(
+    when: str, timer_starts: int
+) -> None:
+    """A day has 240 events and 48 starts of the timer. The balance pays for 30 such days."""
+    definition = build_report()
+    now = MONDAY + DAY_S + 9 * HOUR_S + 60
+    event_wei = price_execution(definition, None)
+    timer_wei = price_execution(definition)
+    day_wei = 240 * event_wei + 48 * timer_wei
+    payer = PayerAccount(30 * day_wei, 20 * day_wei, 90 * event_wei + timer_starts * timer_wei, 0)
+    event_gas_wei = ASSUMED_TARIFF.start_gas(True) * PRICE_WEI
+    events = RecentSpending(TODAY + 1, 90 * event_gas_wei, TODAY, 240 * event_gas_wei)
+    timers = RecentSpending(TODAY + 1, timer_starts * START_WEI, TODAY, 48 * START_WEI)
+    schedules = share_balances(
+        [read(definition, None, now, payer, events), read(definition, when, now, payer, timers, number=2)]
+    )
+    assert min(schedule.lasts_until for schedule in schedules) > now + 25 * DAY_S
+
+
+def test_a_running_long_stream_holds_off_the_next_starts_in_the_forecast() -> None:
+    """A 7-day stream began an hour ago, and the balance pays for the next one."""
+    definition = build_stream("7d")
+    when = "0 9 * * 1-5"
+    now = MONDAY + 10 * HOUR_S
+    payer = PayerAccount(
+        predict(definition, when).reserve + price_execution(definition) * 9 // 10, 100 * ETHER, 0, 1
+    )
+    assert not is_deposit_low(read(definition, when, now, payer, RecentSpending(TODAY, START_WEI)), now)
+
+
+# ── Known limitations ─────────────────────────────────────────────────────────────────────────────────
+
+
+def read_monthly(is_sponsored: bool, starts_left: int, now: int, past: dict[int, int]) -> ScheduleOverview:
+    """Return the monthly cron with funds for this many starts. `past` has the starts made, by a time on their day."""
+    definition = build_report()
+    execution_wei = price_execution(definition)
+    start_wei = START_WEI if is_sponsored else read(definition, MONTHLY, now).start_wei
+    spent = NO_SPENDING
+    for at, starts in past.items():
+        spent = spent.with_day(at // DAY_S, starts * start_wei)
+    if not is_sponsored:
+        # A deposit pays at most what its start sends.
+        execution_wei = min(execution_wei, start_wei)
+        return read(
+            definition, MONTHLY, now, spent=spent, deposit_wei=start_wei + starts_left * execution_wei
+        )
+    balance_wei = predict(definition, MONTHLY).reserve + starts_left * execution_wei
+    today_wei = spent.spent_on_day(now) // start_wei * execution_wei
+    return read(definition, MONTHLY, now, PayerAccount(balance_wei, 100 * ETHER, today_wei, 0), spent)
+
+
+@both_payers
+@pytest.mark.parametrize(
+    "past", [{}, {NEW_YEAR - 61 * DAY_S: 288, NEW_YEAR - 31 * DAY_S: 288}], ids=["first", "later"]
+)
+def test_funds_for_half_a_busy_day_get_their_warning_only_on_that_day(
+    is_sponsored: bool, past: dict[int, int]
+) -> None:
+    before = NEW_YEAR - HOUR_S
+    assert not is_deposit_low(read_monthly(is_sponsored, 144, before, past), before)
+    during = NEW_YEAR + 4 * HOUR_S - 1
+    assert is_deposit_low(read_monthly(is_sponsored, 144 - 48, during, past | {during: 48}), during)
+
+
+def test_monthly_schedules_that_are_due_together_get_no_warning_beforehand() -> None:
+    assert not warns_of_simultaneous_starts("0 9 5 * *")
+
+
+@both_payers
+def test_funds_for_two_more_busy_days_get_an_early_warning_late_on_a_busy_day(is_sponsored: bool) -> None:
+    now = NEW_YEAR + 23 * HOUR_S - 1
+    assert is_deposit_low(read_monthly(is_sponsored, 12 + 2 * 288, now, {now: 276}), now)
+
+
+def test_an_hourly_timer_warns_early_on_the_day_after_a_busy_day_of_its_balance() -> None:
+    definition = build_report()
+    now = NEW_YEAR + DAY_S + 60
+    balance_wei = predict(definition, MONTHLY).reserve + 2 * 288 * price_execution(definition)
+    payer = PayerAccount(balance_wei, 100 * ETHER, 0, 0)
+    monthly = read(definition, MONTHLY, now, payer, RecentSpending(NEW_YEAR // DAY_S, 288 * START_WEI))
+    hourly = read(definition, "0 * * * *", now, payer, number=2)
+    assert [is_deposit_low(schedule, now) for schedule in share_balances([monthly, hourly])] == [False, True]
+
+
+def test_a_balances_forecast_counts_the_occurrences_of_a_burst_that_a_stream_skips() -> None:
+    definition = build_stream("1h")
+    outlook = predict(definition, "*/5 9 * * *")
+    balance_wei = outlook.reserve + 24 * price_execution(definition)
+    schedule = read(definition, "*/5 9 * * *", MONDAY, PayerAccount(balance_wei, ETHER, 0, 0))
+    assert schedule.lasts_until == pytest.approx(MONDAY + 2 * DAY_S, abs=60)
+    assert outlook.days(balance_wei) in (23, 24)

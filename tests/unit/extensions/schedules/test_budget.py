@@ -12,7 +12,7 @@ from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
     Funding,
     Usage,
-    busy_day_starts,
+    count_starts_with_actions,
     default_daily_limit,
     starts_on_demand,
 )
@@ -60,7 +60,7 @@ def service(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_a_busy_day_with_four_hours_at_200_gwei_fits_without_any_refund(service: Service) -> None:
-    starts = max(2, busy_day_starts(service.funding.definition, service.usage.timing))
+    starts = max(2, count_starts_with_actions(service.funding.definition, service.usage.timing))
     in_spike = max(1, starts // 6)
     day_wei = (starts - in_spike) * service.start_wei() + in_spike * service.start_wei(200)
     assert day_wei <= min(service.usage.per_day_wei, service.deposit_wei)

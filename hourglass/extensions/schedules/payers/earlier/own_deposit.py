@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.extensions.costs.executions import Cost, Tariff, estimate_execution
-from hourglass.extensions.costs.uneven_timers import TimerSpending, find_first_unpaid, forecast_timers
 from hourglass.extensions.schedules.contracts.budget import (
     MIN_START_GAS,
     Funding,
@@ -120,16 +119,6 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
     is_on_demand = starts_on_demand(definition, timing)
     if is_on_demand:
         reserve_wei = max(start_wei, min((1 + SPARE_ACTIONS) * start_wei, usage.per_day_wei))
-    spare_wei = balance_wei + funding.credit_wei - reserve_wei
-    if (calendar := funding.calendar(timing, find_idle_s(definition))) is not None:
-        excess_wei, further = calendar.measure_further(spent, usage.now, start_wei)
-        counted_wei = start_wei + excess_wei
-        kept_share = kept_wei / start_wei
-        timer = TimerSpending(calendar, counted_wei * kept_share).within(usage.per_day_wei, counted_wei)
-        steady_wei = min(further.daily_wei, usage.per_day_wei) * kept_share
-        rate = SpendingRate(steady_wei, is_on_demand and further.is_too_early)
-        runway = forecast_timers(spare_wei, rate, [timer], usage.now)
-        return runway._replace(until=find_first_unpaid(runway.until, usage.now, next_at, calendar))
     starts = 0 if timing is None else estimate_starts_per_day(timing, find_idle_s(definition))
     if timing is not None and spent.day_before:
         # A record is overruled only by the starts that no execution can hold off.
@@ -138,7 +127,7 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
     # The recorded spending and the limit include refundable amounts, which the deposit gets back.
     daily_wei = min(starts * start_wei + further.daily_wei, usage.per_day_wei) * kept_wei / start_wei
     rate = SpendingRate(daily_wei, is_on_demand and further.is_too_early)
-    return forecast_runway(spare_wei, rate, max(usage.now, next_at or 0))
+    return forecast_runway(balance_wei + funding.credit_wei - reserve_wei, rate, max(usage.now, next_at or 0))
 
 
 def _find_allowance_wei(funding: Funding) -> int:
