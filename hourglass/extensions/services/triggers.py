@@ -131,7 +131,9 @@ async def read_trigger(
         refusal = ready.detail if isinstance(ready, StartRejection) and not ready.is_over else ""
         return replace(trigger, due=due, refusal=refusal)
     if isinstance(ready, StartRejection):
-        return trigger if ready.is_over or ready.skip else replace(trigger, due=due, refusal=ready.detail)
+        if ready.skip is not None:
+            return replace(trigger, schedule=replace(schedule, next_at=ready.skip.next_at))
+        return trigger if ready.is_over else replace(trigger, due=due, refusal=ready.detail)
     if any(run.state.execution_id == ready.restarted and find_permanent_errors(reports, run) for run in runs):
         return trigger
     # An occurrence that waited for an execution, or restarts one, has been possible only since that execution ended.

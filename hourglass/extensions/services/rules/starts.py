@@ -119,11 +119,14 @@ def _expects_stream(timing: Schedule, stream_s: int, started_at: int, next_at: i
         return False
     if gap_s <= stream_s:
         return True
-    # An uneven cron plans a pause, which begins when the stream that covers its latest occurrence ends.
     due_at = next_at - gap_s
+    return due_at > timing.first_at and now + GRACE_S < _find_pause(timing, stream_s, started_at, due_at)
+
+
+def _find_pause(timing: Schedule, stream_s: int, started_at: int, due_at: int) -> int:
+    """Return when an uneven cron's planned pause begins, which is the end of the stream that covers `due_at`."""
     was_held_off = timing.overlap is not Overlap.START and started_at < due_at < started_at + stream_s
-    pauses_at = (started_at if was_held_off else due_at) + stream_s
-    return due_at > timing.first_at and now + GRACE_S < pauses_at
+    return (started_at if was_held_off else due_at) + stream_s
 
 
 def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -> Iterator[ServiceProblem]:
