@@ -23,12 +23,7 @@ from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.schedules.daily_starts import (
-    count_average_day_starts,
-    count_peak_day_occurrences,
-    count_peak_day_starts,
-    is_even,
-)
+from hourglass.workflow.schedules.daily_starts import count_peak_day_occurrences, is_even
 from hourglass.workflow.schedules.occurrences import count_peak_occurrences
 from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
 from hourglass.workflow.streams.series import (
@@ -182,11 +177,6 @@ class TimerCosts:
         executions = sum(_count_executions(schedule, self.duration_s) for schedule in self.schedules)
         return self._price_month(executions)
 
-    def estimate_spread_month(self) -> MonthlyCosts:
-        """Return the cost of a month if each schedule's occurrences were evenly spaced, so that fewer are skipped."""
-        executions = sum(_count_spread_executions(schedule, self.duration_s) for schedule in self.schedules)
-        return self._price_month(executions)
-
     def estimate_peak_month(self) -> MonthlyCosts:
         """Return the cost of a month in which every day is as busy as each schedule's busiest day."""
         executions = sum(_count_peak_executions(schedule, self.duration_s) for schedule in self.schedules)
@@ -236,38 +226,29 @@ def _always_waits(phase: PhaseDefinition) -> bool:
 
 def _count_executions(schedule: Schedule, duration_s: int) -> float:
     """Return a month's executions, if each takes this long."""
-    executions = _count_spread_executions(schedule, duration_s)
-    # An execution holds off more occurrences within a burst than the average gap suggests.
-    per_day = count_average_day_starts(schedule, duration_s)
-    return executions if per_day is None else min(executions, per_day * MONTH_DAYS)
-
-
-def _count_spread_executions(schedule: Schedule, duration_s: int) -> float:
-    """Return a month's executions, if the occurrences were evenly spaced."""
-    return min(_count_evenly_started(schedule, occurrences_per_day(schedule), duration_s), schedule.runs)
+    return min(_count_started(schedule, occurrences_per_day(schedule), duration_s), schedule.runs)
 
 
 def _count_peak_executions(schedule: Schedule, duration_s: int) -> float:
     """Return the executions of a month in which every day is the schedule's busiest."""
-    if is_even(schedule):
-        executions = _count_evenly_started(schedule, count_peak_day_occurrences(schedule), duration_s)
-    else:
-        executions = count_peak_day_starts(schedule, duration_s) * MONTH_DAYS
+    executions = _count_started(schedule, count_peak_day_occurrences(schedule), duration_s)
     if schedule.cron is not None and duration_s > DAY_S:
         # A day bears only its own ticks of the executions that run at once.
-        running = count_peak_occurrences(schedule, duration_s) if schedule.overlap is Overlap.START else 1
-        executions = min(executions, running * MONTH_S / duration_s)
+        executions = min(executions, count_peak_occurrences(schedule, duration_s) * MONTH_S / duration_s)
     return min(executions, schedule.runs * MONTH_DAYS)
 
 
-def _count_evenly_started(schedule: Schedule, per_day: float, duration_s: int) -> float:
-    """Return how many of a month's evenly spaced occurrences the schedule's overlap policy starts."""
+def _count_started(schedule: Schedule, per_day: float, duration_s: int) -> float:
+    """Return the occurrences of a month that the schedule's overlap policy starts."""
     occurrences = per_day * MONTH_DAYS
-    if occurrences and schedule.overlap is not Overlap.START:
-        gap_s = MONTH_S / occurrences
-        is_waiting = schedule.overlap is Overlap.WAIT
-        occurrences = MONTH_S / max(gap_s, duration_s if is_waiting else ceil(duration_s / gap_s) * gap_s)
-    return occurrences
+    if not occurrences or schedule.overlap is Overlap.START:
+        return occurrences
+    gap_s = MONTH_S / occurrences
+    cycle_s: float = duration_s
+    # After a skip, the next start waits for an occurrence. That of an uneven cron may come at once.
+    if schedule.overlap is not Overlap.WAIT and is_even(schedule):
+        cycle_s = ceil(duration_s / gap_s) * gap_s
+    return MONTH_S / max(gap_s, cycle_s)
 
 
 def idle_duration_s(definition: WorkflowDefinition) -> int:

@@ -81,10 +81,7 @@ class Load:
     idle_day: Cost
     peak_day: Cost
     """The idle day on which the schedules start the most executions. `idle_day` is the average."""
-    spread_day: Cost
-    """`idle_day` if the occurrences were evenly spaced. It errs high for a burst that executions partly skip."""
     idle_starts: float
-    """The starts of `spread_day`."""
     action: Cost
     busy_actions: float
     execution: Cost
@@ -115,7 +112,6 @@ class Load:
             definition=definition,
             idle_day=timers.idle_day,
             peak_day=timers.peak_day,
-            spread_day=timers.spread_day,
             idle_starts=timers.idle_starts,
             action=execution if on_demand else timers.action,
             busy_actions=timers.busy_actions + on_demand * BUSY_DAY_STARTS,
@@ -137,7 +133,6 @@ class _TimerLoad:
 
     idle_day: Cost = field(default_factory=Cost)
     peak_day: Cost = field(default_factory=Cost)
-    spread_day: Cost = field(default_factory=Cost)
     idle_starts: float = 0.0
     action: Cost = field(default_factory=Cost)
     busy_actions: float = 0.0
@@ -148,26 +143,24 @@ class _TimerLoad:
             return cls()
         costs = TimerCosts.of(service.definition, service.schedules, tariff)
         month = costs.estimate_average_month()
-        spread_month = costs.estimate_spread_month()
         peak_month = costs.estimate_peak_month()
         return cls(
             idle_day=month.idle.times(1 / MONTH_DAYS),
             peak_day=peak_month.idle.times(1 / MONTH_DAYS),
-            spread_day=spread_month.idle.times(1 / MONTH_DAYS),
-            idle_starts=spread_month.executions / MONTH_DAYS,
+            idle_starts=month.executions / MONTH_DAYS,
             action=costs.action or Cost(),
             busy_actions=_count_busy_actions(service, peak_month.executions / MONTH_DAYS),
         )
 
 
-def _count_busy_actions(service: Service, peak_day_starts: float) -> float:
-    """Return the timers' actions on a busy day. Without an alarm, each of the `peak_day_starts` can act."""
+def _count_busy_actions(service: Service, peak_starts: float) -> float:
+    """Return the timers' actions on a busy day. Without an alarm, each of that day's `peak_starts` can act."""
     gaps_s = [interval_of(phase) for phase in service.definition.phases if alarm_plan_of(phase)]
     most_per_schedule = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
     actions = sum(
         min(most_per_schedule, count_peak_day_occurrences(schedule)) for schedule in service.schedules
     )
-    return actions if gaps_s else max(actions, peak_day_starts)
+    return actions if gaps_s else max(actions, peak_starts)
 
 
 def _count_on_demand_sources(service: Service) -> int:

@@ -290,8 +290,6 @@ class FundingReview:
             return f"does not cover the {format_wei(outlook.least_balance)} that the starts lock"
         if (days := outlook.days(balance, 1)) is not None and days < MONTH_DAYS:
             return f"lasts only about {format_count(days, 'day')}"
-        if balance < (needed := outlook.least_balance + outlook.peak_day):
-            return f"does not cover the {format_wei(needed)} that the schedules' busiest day needs"
         if balance < outlook.spike_balance:
             spike = format_gwei(SPIKE_BASE_FEE_WEI)
             return f"does not cover the {format_wei(outlook.spike_balance)} that the starts lock at {spike}"

@@ -111,16 +111,6 @@ def _measure_cron_gaps(cron: Cron) -> Gaps:
     return Gaps(min(gaps_s), max(gaps_s))
 
 
-def list_times_of_day(cron: Cron) -> list[int]:
-    """Return the occurrences of a day that the cron matches, in seconds after midnight."""
-    return [minute * MINUTE_S for minute in _matching_minutes(cron)]
-
-
-def measure_share_of_days(cron: Cron) -> float:
-    """Return the share of all days that the cron matches."""
-    return sum(_matching_days(cron)) / CALENDAR_CYCLE_DAYS
-
-
 def count_peak_occurrences(schedule: Schedule, window_s: int) -> int:
     """Return the most occurrences in any period of `window_s` seconds, which includes its start but not its end.
 
@@ -128,7 +118,7 @@ def count_peak_occurrences(schedule: Schedule, window_s: int) -> int:
     """
     if schedule.cron is None:
         return -(-window_s // schedule.interval_s)
-    times = list_times_of_day(schedule.cron)
+    times = [minute * MINUTE_S for minute in _matching_minutes(schedule.cron)]
     whole_days, rest_s = divmod(window_s, DAY_S)
     # A fullest window begins at an occurrence, and ends on one of the two days after its whole days.
     return max(

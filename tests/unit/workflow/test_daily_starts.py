@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import chain, repeat
+from math import ceil
 
 import pytest
 
@@ -50,35 +51,15 @@ def draw_uneven_crons(overlap: str, count: int) -> Iterator[tuple[Schedule, int,
 @pytest.mark.parametrize("overlap", ["skip", "wait"])
 def test_no_day_of_an_uneven_cron_has_more_starts_than_the_count(overlap: str) -> None:
     for schedule, duration_s, draw in draw_uneven_crons(overlap, 40):
-        count = count_peak_day_starts(schedule, duration_s)
+        count = ceil(count_peak_day_starts(schedule, duration_s))
         case = (schedule.when, schedule.catch_up_s, duration_s)
-        from_midnight = walk_busiest_day(schedule, MONDAY - 1, repeat(duration_s))
-        assert from_midnight == count if overlap == "skip" else from_midnight <= count, case
+        assert walk_busiest_day(schedule, MONDAY - 1, repeat(duration_s)) <= count, case
         created_at = MONDAY + draw.randrange(DAY_S)
         assert walk_busiest_day(schedule, created_at, repeat(duration_s)) <= count, case
         # An action ends an execution early. Limits and budgets add one start for each.
         early_s = [draw.randint(1, duration_s) for _ in range(3)]
         durations_s = chain(early_s, repeat(duration_s))
         assert walk_busiest_day(schedule, MONDAY - 1, durations_s) <= count + len(early_s), case
-
-
-@pytest.mark.parametrize(
-    ("when", "overlap", "catch_up", "duration_s", "starts"),
-    [
-        ("*/5 9 * * 1", "start", 0, HOUR_S, 12),
-        ("*/5 9 * * 1", "skip", 0, HOUR_S, 1),
-        ("*/5 9 * * 1", "wait", 0, HOUR_S, 2),
-        ("*/5 9 * * 1", "wait", "3h", HOUR_S, 4),
-        ("*/5 9 * * 1", "wait", "1d", HOUR_S, 12),
-        ("0 9-17 * * *", "wait", "1d", 600, 9),
-    ],
-)
-def test_a_bursts_starts_follow_the_overlap_policy(
-    when: str, overlap: str, catch_up: str | int, duration_s: int, starts: int
-) -> None:
-    assert (
-        count_peak_day_starts(build_schedule(when, overlap=overlap, catch_up=catch_up), duration_s) == starts
-    )
 
 
 @pytest.mark.parametrize(

@@ -123,8 +123,8 @@ class Demand:
 
     @property
     def idle_wei(self) -> int:
-        """The cost of an average day without actions. It errs high for a burst that executions partly skip."""
-        return self.pricing.charge(self.load, self.load.spread_day)
+        """The cost of a day without actions, as `workflow validate` and `release publish` show it."""
+        return self.pricing.charge(self.load, self.load.idle_day)
 
     @property
     def daily_wei(self) -> int:
@@ -138,17 +138,22 @@ def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) ->
 
 
 def count_starts_without_actions(definition: WorkflowDefinition, timing: Schedule | None) -> float:
-    """Return the starts of a timer's busiest day if no alarm ends a stream, or 1 for an event schedule."""
-    return 1.0 if timing is None else count_peak_day_starts(timing, longest_stream_s(definition))
+    """Return the starts of a timer's busiest day if no alarm ends an execution, or 1 for an event schedule."""
+    if timing is None:
+        return 1.0
+    duration_s = (
+        find_idle_s(definition) if starts_on_demand(definition, timing) else longest_stream_s(definition)
+    )
+    return count_peak_day_starts(timing, duration_s)
 
 
 def count_starts_with_actions(definition: WorkflowDefinition, timing: Schedule | None) -> float:
     """Return the starts of a schedule's busiest day, with those of a busy day's alarms or events."""
     if timing is None:
         return BUSY_DAY_STARTS
+    idle = count_starts_without_actions(definition, timing)
     if not starts_on_demand(definition, timing):
-        return count_starts_without_actions(definition, timing)
-    idle = count_peak_day_starts(timing, find_idle_s(definition))
+        return idle
     return min(count_peak_day_occurrences(timing), int(idle) + BUSY_DAY_STARTS)
 
 

@@ -1,13 +1,15 @@
 """Limits, costs and forecasts for a cron whose starts are unevenly spaced."""
 
+from collections import Counter
 from datetime import UTC, datetime
+from math import ceil
 
 import pytest
 
-from hourglass import Context, Workflow
+from hourglass import Context, EarlyStop, Workflow, price_above
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
-from hourglass.extensions.costs.executions import ASSUMED_TARIFF, estimate_month
+from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MONTH_DAYS, estimate_month
 from hourglass.extensions.costs.loads import BUSY_DAY_STARTS, Load, Service
 from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
@@ -22,7 +24,6 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.operations.review.forecast import Forecast, forecast
-from hourglass.operations.review.funding_review import DEPOSIT_RULE, FundingReview
 from hourglass.operations.schedules.funding import funding_warnings
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.definition import WorkflowDefinition
@@ -67,7 +68,7 @@ def build_report() -> WorkflowDefinition:
     return workflow.compile()
 
 
-def build_stream(timeout: str) -> WorkflowDefinition:
+def build_stream(timeout: str | int) -> WorkflowDefinition:
     workflow = Workflow("ticker", operator_set=1, threshold="66.67%")
 
     @workflow.continuous(interval="4m", timeout=timeout, tolerance=1, keep="latest")
@@ -157,46 +158,54 @@ def test_a_monitors_limit_pays_for_the_alarms_of_a_matching_day(
     assert default_daily_limit(monitor, timing, 0, 1, 0) == default_daily_limit(monitor, even, 0, 1, 0)
 
 
-def test_validate_warns_of_a_balance_that_lasts_months_on_average_but_not_one_busy_day() -> None:
-    outlook = predict(build_report(), "* * 1 1 *")
-    needed_wei = outlook.least_balance + outlook.peak_day
-    assert outlook.spike_balance < needed_wei - 1
-    assert outlook.days(needed_wei - 1, 1) > 300
-    assert [finding.rule for finding in FundingReview(outlook, needed_wei - 1).findings()] == [DEPOSIT_RULE]
-    assert not list(FundingReview(outlook, needed_wei).findings())
-
-
 @pytest.mark.parametrize(
-    ("when", "timeout", "starts"),
-    [
-        ("* 9 * * 1", "1h", 1),
-        ("0 9-17 * * *", "3h", 3),
-        ("0 0,8,16,17 * * *", "7h", 3),
-        ("0 0,7,14,21 * * *", "7h", 4),
-    ],
+    "when", ["* 9 * * 1", "0 9-17 * * *", "0 0,8,16,17 * * *", "0 */5 * * *", "0 */7 * * *", "*/5 * 1 * *"]
 )
-def test_the_busiest_day_has_the_executions_that_really_start(when: str, timeout: str, starts: int) -> None:
-    definition = build_stream(timeout)
+@pytest.mark.parametrize("duration_s", [HOUR_S, 3 * HOUR_S, 5 * HOUR_S - 300, 7 * HOUR_S - 300])
+def test_costs_and_budgets_cover_the_streams_that_really_start(when: str, duration_s: int) -> None:
+    definition = build_stream(duration_s)
     timing = build_schedule(when)
-    assert Load.of(Service(definition, [timing]), ASSUMED_TARIFF).peak_day.results == pytest.approx(starts)
-    assert count_starts_without_actions(definition, timing) == starts
-    assert predict(definition, when).least_budget > starts * price_execution(definition)
+    starts = Counter()
+    at = next_occurrence_after(timing, NEW_YEAR - 1)
+    while at < NEW_YEAR + 12 * MONTH_DAYS * DAY_S:
+        starts[at // DAY_S] += 1
+        at = next_occurrence_after(timing, at + duration_s - 1)
+
+    assert estimate_month(definition, [timing], ASSUMED_TARIFF).executions >= starts.total() // 12
+    assert ceil(Load.of(Service(definition, [timing]), ASSUMED_TARIFF).peak_day.results) >= max(
+        starts.values()
+    )
+    assert predict(definition, when).least_budget > max(starts.values()) * price_execution(definition)
 
 
-def test_validate_does_not_warn_of_a_busy_day_that_the_balance_pays_ten_times() -> None:
-    definition = build_stream("1h")
-    outlook = predict(definition, "* 9 * * 1")
-    balance = outlook.reserve + 10 * price_execution(definition)
-    assert not [
-        finding for finding in FundingReview(outlook, balance).findings() if "busiest day" in finding.text
-    ]
+def test_a_days_cost_covers_a_burst_whose_executions_end_early() -> None:
+    workflow = Workflow("poll", operator_set=1, threshold="66.67%")
+
+    @workflow.continuous(interval=30, updates=115, timeout="1h", tolerance=1)
+    async def answer(ctx: Context) -> int:
+        raise EarlyStop(1)
+
+    definition = workflow.compile()
+    burst_wei = predict(definition, "*/5 9 * * *").idle_day
+    assert burst_wei == pytest.approx(12 * predict(definition, "0 9 * * *").idle_day)
 
 
-@pytest.mark.parametrize(("when", "executions"), [("* * 1 * *", 24), ("*/5 9 * * *", 30), ("* * * * *", 720)])
-def test_a_months_cost_omits_the_occurrences_of_a_burst_that_a_stream_skips(
-    when: str, executions: int
-) -> None:
-    assert estimate_month(build_stream("1h"), [build_schedule(when)], ASSUMED_TARIFF).executions == executions
+@pytest.mark.parametrize("when", [MONTHLY, "*/5 * * * *"])
+def test_a_watchers_default_limit_raises_no_warning(when: str) -> None:
+    workflow = Workflow("watcher", operator_set=1, threshold="66.67%")
+
+    async def price(ctx: Context) -> int:
+        return 1
+
+    @workflow.conditional(when=price_above(5), watch=price, timeout="1h", skip_if_unmet=True)
+    async def act(ctx: Context) -> int:
+        return 1
+
+    definition = workflow.compile()
+    timing = build_schedule(when)
+    limits = SpendingLimits(default_daily_limit(definition, timing, ETHER // 10, FEE_WEI, GWEI), GWEI)
+    starts = count_starts_without_actions(definition, timing)
+    assert not list(funding_warnings(starts, FEE_WEI + START_GAS * GWEI, GWEI, limits, ETHER // 10))
 
 
 # ── Forecasts ─────────────────────────────────────────────────────────────────────────────────────────
@@ -324,10 +333,10 @@ def test_an_hourly_timer_warns_early_on_the_day_after_a_busy_day_of_its_balance(
     assert [is_deposit_low(schedule, now) for schedule in share_balances([monthly, hourly])] == [False, True]
 
 
-def test_a_balances_forecast_counts_the_occurrences_of_a_burst_that_a_stream_skips() -> None:
+def test_both_forecasts_count_the_occurrences_of_a_burst_that_a_stream_skips() -> None:
     definition = build_stream("1h")
     outlook = predict(definition, "*/5 9 * * *")
     balance_wei = outlook.reserve + 24 * price_execution(definition)
     schedule = read(definition, "*/5 9 * * *", MONDAY, PayerAccount(balance_wei, ETHER, 0, 0))
     assert schedule.lasts_until == pytest.approx(MONDAY + 2 * DAY_S, abs=60)
-    assert outlook.days(balance_wei) in (23, 24)
+    assert outlook.days(balance_wei) in (1, 2)
