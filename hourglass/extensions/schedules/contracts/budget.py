@@ -138,22 +138,20 @@ def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) ->
 
 
 def count_starts_without_actions(definition: WorkflowDefinition, timing: Schedule | None) -> float:
-    """Return the starts of a timer's busiest day if no alarm ends an execution, or 1 for an event schedule."""
-    if timing is None:
-        return 1.0
-    duration_s = (
-        find_idle_s(definition) if starts_on_demand(definition, timing) else longest_stream_s(definition)
-    )
-    return count_peak_day_starts(timing, duration_s)
+    """Return the starts of a timer's busiest day if no alarm ends a stream, or 1 for an event schedule.
+
+    A watch may end long before its workflow's longest timeout, so only a stream counts as holding off occurrences.
+    """
+    return 1.0 if timing is None else count_peak_day_starts(timing, longest_stream_s(definition))
 
 
 def count_starts_with_actions(definition: WorkflowDefinition, timing: Schedule | None) -> float:
     """Return the starts of a schedule's busiest day, with those of a busy day's alarms or events."""
     if timing is None:
         return BUSY_DAY_STARTS
-    idle = count_starts_without_actions(definition, timing)
     if not starts_on_demand(definition, timing):
-        return idle
+        return count_starts_without_actions(definition, timing)
+    idle = count_peak_day_starts(timing, find_idle_s(definition))
     return min(count_peak_day_occurrences(timing), int(idle) + BUSY_DAY_STARTS)
 
 

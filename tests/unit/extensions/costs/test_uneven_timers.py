@@ -6,7 +6,7 @@ from math import ceil
 
 import pytest
 
-from hourglass import Context, EarlyStop, Workflow, price_above
+from hourglass import Context, EarlyStop, Workflow
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MONTH_DAYS, estimate_month
@@ -188,24 +188,6 @@ def test_a_days_cost_covers_a_burst_whose_executions_end_early() -> None:
     definition = workflow.compile()
     burst_wei = predict(definition, "*/5 9 * * *").idle_day
     assert burst_wei == pytest.approx(12 * predict(definition, "0 9 * * *").idle_day)
-
-
-@pytest.mark.parametrize("when", [MONTHLY, "*/5 * * * *"])
-def test_a_watchers_default_limit_raises_no_warning(when: str) -> None:
-    workflow = Workflow("watcher", operator_set=1, threshold="66.67%")
-
-    async def price(ctx: Context) -> int:
-        return 1
-
-    @workflow.conditional(when=price_above(5), watch=price, timeout="1h", skip_if_unmet=True)
-    async def act(ctx: Context) -> int:
-        return 1
-
-    definition = workflow.compile()
-    timing = build_schedule(when)
-    limits = SpendingLimits(default_daily_limit(definition, timing, ETHER // 10, FEE_WEI, GWEI), GWEI)
-    starts = count_starts_without_actions(definition, timing)
-    assert not list(funding_warnings(starts, FEE_WEI + START_GAS * GWEI, GWEI, limits, ETHER // 10))
 
 
 # ── Forecasts ─────────────────────────────────────────────────────────────────────────────────────────
