@@ -11,6 +11,7 @@ from hourglass.extensions.schedules.contracts.port import (
     Schedules,
     StartRejection,
 )
+from hourglass.extensions.schedules.contracts.skips import skips_for_free
 from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.services.events.executions import read_event
 from hourglass.extensions.services.events.facts import EventHistory
@@ -20,7 +21,8 @@ from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import ScheduleKind
+from hourglass.workflow.schedules.occurrences import last_occurrence, next_occurrence_after
+from hourglass.workflow.schedules.terms import Schedule, ScheduleKind
 
 MAX_SCHEDULES = 16
 """The most schedules of a service that are read, and of the others that share its balance. Active ones come first."""
@@ -109,12 +111,15 @@ async def read_trigger(
         latest.workflow_id, schedule.schedule
     )
     trigger = Trigger(schedule, is_trusted)
+    skipping = _find_skipping_timer(schedule)
     match schedule.kind:
         case ScheduleKind.TIMED:
             at = schedule.due_at or schedule.next_at
             if at is None or at > now:
                 return trigger
-            occurrence = Occurrence(schedule.schedule, at)
+            occurrence = Occurrence(
+                schedule.schedule, at if skipping is None else last_occurrence(skipping, now)
+            )
             due = PossibleStart(at)
         case ScheduleKind.EVENT:
             if waiting is None:
@@ -138,7 +143,17 @@ async def read_trigger(
         return trigger
     # An occurrence that waited for an execution, or restarts one, has been possible only since that execution ended.
     ends = [_end_of(run, now) for run in runs if run.state.initiator == schedule.schedule]
-    return replace(trigger, due=replace(due, since=max((due.since, *ends[:1]))))
+    since = max((due.since, *ends[:1]))
+    if skipping is not None and ready.restarted is None and due.since < since <= occurrence.at:
+        # The occurrences before that end were skipped, so the start is owed only since the next one.
+        since = next_occurrence_after(skipping, since - 1) or since
+    return replace(trigger, due=replace(due, since=since))
+
+
+def _find_skipping_timer(schedule: ScheduleOverview) -> Schedule | None:
+    """Return the terms of a timer whose skips send no transaction. Its `next_at` stays at the first skipped time."""
+    timing = None if schedule.usage is None else schedule.usage.timing
+    return timing if timing is not None and skips_for_free(timing) else None
 
 
 def _end_of(run: Run, now: int) -> int:

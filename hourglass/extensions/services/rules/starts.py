@@ -125,7 +125,9 @@ def _expects_stream(timing: Schedule, stream_s: int, started_at: int, next_at: i
 
 def _find_pause(timing: Schedule, stream_s: int, started_at: int, due_at: int) -> int:
     """Return when an uneven cron's planned pause begins, which is the end of the stream that covers `due_at`."""
-    was_held_off = timing.overlap is not Overlap.START and started_at < due_at < started_at + stream_s
+    if timing.overlap is Overlap.WAIT:
+        return max(started_at, due_at) + stream_s
+    was_held_off = timing.overlap is Overlap.SKIP and started_at < due_at < started_at + stream_s
     return (started_at if was_held_off else due_at) + stream_s
 
 

@@ -549,9 +549,18 @@ def test_a_missing_stream_is_reported_at_once_while_one_should_run(when, stream_
 
 @pytest.mark.parametrize(
     ("overlap", "started_hour", "ends_hour"),
-    [("skip", 15, 18), ("skip", 17, 20), ("skip", 9, 20), ("wait", 18, 20), ("start", 15, 20)],
+    [
+        ("skip", 15, 18),
+        ("skip", 17, 20),
+        ("skip", 9, 20),
+        ("wait", 18, 21),
+        ("wait", 9, 20),
+        ("start", 15, 20),
+    ],
 )
-def test_a_pause_begins_sooner_if_a_stream_held_off_the_last_occurrence(overlap, started_hour, ends_hour):
+def test_a_pause_begins_when_the_stream_that_covers_the_last_occurrence_ends(
+    overlap, started_hour, ends_hour
+):
     timing = build_schedule(OFFICE_HOURS, overlap=overlap)
     assert reports_missing_stream(timing, 3, ends_hour - 0.1, started_hour)
     assert not reports_missing_stream(timing, 3, ends_hour, started_hour)

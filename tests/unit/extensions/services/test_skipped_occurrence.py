@@ -47,7 +47,6 @@ async def test_a_stream_that_is_cancelled_after_a_skip_is_missed(when, stream_ho
     overview = replace(
         OVERVIEW,
         next_at=skip.next_at if is_recorded else next_occurrence_after(timing, started_at),
-        due_at=None if is_recorded else last_occurrence(timing, now),
         usage=replace(OVERVIEW.usage, timing=timing),
     )
     # This is what `_check_overlap` returns if the execution was running at the due occurrence.
