@@ -16,6 +16,7 @@ from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.services.events.executions import read_event
 from hourglass.extensions.services.events.facts import EventHistory
 from hourglass.extensions.services.facts import Run, Trigger, find_permanent_errors
+from hourglass.extensions.services.rules.common import has_open_stream
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -141,13 +142,31 @@ async def read_trigger(
         return trigger if ready.is_over else replace(trigger, due=due, refusal=ready.detail)
     if any(run.state.execution_id == ready.restarted and find_permanent_errors(reports, run) for run in runs):
         return trigger
+    if (last := next((run for run in runs if run.state.initiator == schedule.schedule), None)) is None:
+        return replace(trigger, due=due)
     # An occurrence that waited for an execution, or restarts one, has been possible only since that execution ended.
-    ends = [_end_of(run, now) for run in runs if run.state.initiator == schedule.schedule]
-    since = max((due.since, *ends[:1]))
-    if skipping is not None and ready.restarted is None and due.since < since <= occurrence.at:
-        # The occurrences before that end were skipped, so the start is owed only since the next one.
-        since = next_occurrence_after(skipping, since - 1) or since
-    return replace(trigger, due=replace(due, since=since))
+    since: int | None = max(due.since, _end_of(last, now))
+    if skipping is not None and ready.restarted is None:
+        since = _find_owed_since(skipping, due.since, last, now)
+    return trigger if since is None else replace(trigger, due=replace(due, since=since))
+
+
+def _find_owed_since(timing: Schedule, first_due_at: int, last: Run, now: int) -> int | None:
+    """Return since when aggregators owe a transaction to a timer that skips, or None if they owe none.
+
+    `first_due_at` is the earliest occurrence that the contract has not handled, and `last` its latest execution.
+    """
+    latest_due_at = last_occurrence(timing, now)
+    if has_open_stream(last):
+        if next_occurrence_after(timing, latest_due_at) is None:
+            return latest_due_at  # Only the schedule's last occurrence needs its skip recorded.
+        if last.started_at >= latest_due_at:
+            return None  # The owner has started a stream by hand since then.
+    ended_at = _end_of(last, now)
+    if first_due_at < ended_at <= latest_due_at:
+        # The occurrences before that end were skipped.
+        return next_occurrence_after(timing, ended_at - 1)
+    return max(first_due_at, ended_at)
 
 
 def _find_skipping_timer(schedule: ScheduleOverview) -> Schedule | None:

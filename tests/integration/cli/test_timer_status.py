@@ -1,5 +1,7 @@
 """What `status` and `release publish` say about timers, on a real chain."""
 
+from datetime import UTC, datetime
+
 import pytest
 from support.projects.edited_projects import HANDLERS, every, open_editor
 
@@ -65,6 +67,54 @@ async def test_a_start_after_skipped_occurrences_is_not_late_while_it_has_only_j
 
     assert Reason.SCHEDULE_UNSERVED not in await reasons_at(10)
     assert Reason.SCHEDULE_UNSERVED in await reasons_at(900)
+
+
+def spell_time(timestamp):
+    """Return an expression for the time, which a workflow's source can use without an import."""
+    return f'__import__("datetime").datetime.fromisoformat("{datetime.fromtimestamp(timestamp, UTC)}")'
+
+
+async def problems(editor, reason, name="stream"):
+    account = editor.account
+    async with open_service_reader(account.chain, account.network) as reader:
+        health = await reader.read_health(account.address, DeclaredService(name))
+    return [(problem.state, problem.detail) for problem in health.problems if problem.reason is reason]
+
+
+async def test_following_the_advice_run_now_leaves_no_unserved_start(editor):
+    """Aggregators send nothing while the schedule's latest stream runs (`StreamSkips`)."""
+    account = editor.account
+    await editor.publish({"stream": [every(1, overlap="skip")]})
+    (overview,) = await editor.schedules()
+    await pass_hours(editor, 1.5)
+    await cancel(account.chain, account.sender, await account.schedules.last_execution(overview.schedule))
+    await account.send_owner_call(overview.schedule, "startNow")
+    await editor.anvil.request("evm_increaseTime", 150)
+    await editor.anvil.request("evm_mine")
+    assert len(await editor.running("stream")) == 1
+    assert await problems(editor, Reason.SCHEDULE_UNSERVED) == []
+
+
+async def test_the_last_occurrence_is_not_late_ten_seconds_after_it_is_due(editor):
+    now = (await editor.account.chain.head()).timestamp
+    ends = spell_time(now + 3 * HOUR_S + 1800)
+    await editor.publish({"stream": [f'every("1h", ends={ends})']})
+    (overview,) = await editor.schedules()
+    await pass_hours(editor, 2.5)
+    assert await problems(editor, Reason.SCHEDULE_UNSERVED) == []
+    await editor.anvil.request("evm_mine", overview.next_at + 2 * HOUR_S + 10)
+    assert await problems(editor, Reason.SCHEDULE_UNSERVED) == []
+
+
+async def test_an_uneven_cron_that_has_not_begun_needs_no_stream(editor):
+    now = (await editor.account.chain.head()).timestamp
+    hour = datetime.fromtimestamp(now, UTC).hour
+    # The gap before the first occurrence is 4 hours, as long as a stream. The average gap is 69 minutes.
+    hours = ",".join(str(other) for other in range(24) if (other - hour) % 24 not in (1, 2, 3))
+    starts = spell_time(now + 2 * HOUR_S)
+    await editor.publish({"stream": [f'every("0 {hours} * * *", starts={starts})']})
+    assert await editor.running("stream") == [], "publish respects `starts`"
+    assert await problems(editor, Reason.SERVICE_STOPPED) == []
 
 
 WATCHER = """from hourglass import price_above, result_above

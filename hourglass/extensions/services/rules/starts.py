@@ -106,7 +106,7 @@ def _judge_continuity(facts: ServiceFacts, trigger: Trigger) -> Iterator[Service
 
 
 def _expects_stream(timing: Schedule, stream_s: int, started_at: int, next_at: int, now: int) -> bool:
-    """Return True if a timer should have a stream running now. Its latest stream began at `started_at`."""
+    """Return True if a timer should have a stream running now. Its latest stream began at `started_at`, if not 0."""
     wait_s = next_at - now
     gaps = measure_gaps(timing)
     if stream_s < gaps.shortest_s:  # No stream lasts until the next occurrence.
@@ -115,7 +115,7 @@ def _expects_stream(timing: Schedule, stream_s: int, started_at: int, next_at: i
     if not GRACE_S < wait_s <= gaps.longest_s:
         return False
     gap_s = measure_gap_before(timing, next_at)
-    if wait_s > gap_s:  # The schedule has not begun.
+    if wait_s > gap_s or (now < timing.first_at and not started_at):  # The schedule has not begun.
         return False
     if gap_s <= stream_s:
         return True
