@@ -8,7 +8,8 @@ continues after a failed step, and ends with a table of each step's duration and
 INPUTS (for each decoder) and SECONDS_TO_RUN (each run of real processes).
 
 After an interruption or a failure, the next whole run continues with the steps that have not passed, provided that the
-commit and these settings are the same and no file is changed. Once every step has passed, the next run starts afresh.
+commit and these settings are the same and no file is changed. Named steps always run, and count as well. Once a
+whole run has passed, the next one starts afresh.
 """
 
 import hashlib
@@ -125,11 +126,20 @@ def run(name: str, *, is_alone: bool) -> StepResult:
     return StepResult(name, time.monotonic() - begun, step.returncode)
 
 
-def run_unless_passed(name: str, progress: Path | None, *, is_alone: bool) -> StepResult:
-    """Run a step and record its success in `progress`, unless it is recorded there already."""
-    if progress is not None and (progress / name).exists():
-        write(f"\n── {name}: not repeated, because it has passed on this commit\n")
-        return StepResult(name, float((progress / name).read_text("utf-8")), 0, is_earlier=True)
+def list_passed(progress: Path | None) -> list[StepResult]:
+    """Return the steps that `progress` records."""
+    if progress is None:
+        return []
+    passed = [name for name in STEPS if (progress / name).exists()]
+    return [
+        StepResult(name, float((progress / name).read_text("utf-8")), 0, is_earlier=True) for name in passed
+    ]
+
+
+def run_and_record(name: str, progress: Path | None, *, is_alone: bool) -> StepResult:
+    """Run a step, and record its outcome in `progress`."""
+    if progress is not None:
+        (progress / name).unlink(missing_ok=True)
     result = run(name, is_alone=is_alone)
     # A step proves nothing about the commit if someone has edited a file meanwhile.
     if progress is not None and result.code == 0 and find_progress_folder() == progress:
@@ -141,7 +151,7 @@ def run_unless_passed(name: str, progress: Path | None, *, is_alone: bool) -> St
 def run_side_by_side(names: Sequence[str], progress: Path | None) -> list[StepResult]:
     """Run one step for each core at a time."""
     with ThreadPoolExecutor(CORES) as pool:
-        return list(pool.map(partial(run_unless_passed, progress=progress, is_alone=len(names) == 1), names))
+        return list(pool.map(partial(run_and_record, progress=progress, is_alone=len(names) == 1), names))
 
 
 def build_summary(results: Sequence[StepResult]) -> Table:
@@ -160,15 +170,20 @@ def main() -> int:
     if unknown := set(wanted) - STEPS.keys():
         sys.stderr.write(f"There is no step {min(unknown)}: choose from {', '.join(STEPS)}.\n")
         return 2
-    progress = None if sys.argv[1:] else find_progress_folder()
-    results = [
-        run_unless_passed(name, progress, is_alone=True) for name in wanted if name not in COMPUTING_STEPS
+    is_whole = not sys.argv[1:]
+    progress = find_progress_folder()
+    results = list_passed(progress) if is_whole else []
+    for passed in results:
+        write(f"── {passed.name}: not repeated, because it has passed on this commit\n")
+        wanted.remove(passed.name)
+    results += [
+        run_and_record(name, progress, is_alone=True) for name in wanted if name not in COMPUTING_STEPS
     ]
     results += run_side_by_side([name for name in wanted if name in COMPUTING_STEPS], progress)
     Console().print(build_summary(results))
     if any(step.code for step in results):
         return 1
-    if progress is not None:
+    if is_whole and progress is not None:
         shutil.rmtree(progress, ignore_errors=True)
     return 0
 

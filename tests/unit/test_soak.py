@@ -30,14 +30,14 @@ def checkout(tmp_path, monkeypatch):
 
 @pytest.fixture
 def run_soak(monkeypatch, checkout):
-    def run(real_time, computing):
+    def run(real_time, computing, *names):
         steps = {
             name: ("timeout", "20", "sh", "-c", script) for name, script in (real_time | computing).items()
         }
         monkeypatch.setattr(soak, "STEPS", steps)
         monkeypatch.setattr(soak, "COMPUTING_STEPS", {name: steps[name] for name in computing})
         monkeypatch.setattr(soak, "CORES", 2)
-        monkeypatch.setattr(sys, "argv", ["soak"])
+        monkeypatch.setattr(sys, "argv", ["soak", *names])
         return soak.main()
 
     return run
@@ -100,3 +100,12 @@ def test_a_step_counts_for_no_commit_if_a_file_changes_while_it_runs(run_soak, c
 
     assert run_soak({"editing": "exit 3"}, {"other": "true"}) == 1
     assert "failed (3)" in capfd.readouterr().out
+
+
+@pytest.mark.parametrize(("named", "runs_in_all"), [("true", "xx"), ("false", "xxx")])
+def test_a_named_step_always_runs_and_its_latest_outcome_counts(run_soak, tmp_path, named, runs_in_all):
+    runs = tmp_path / "runs"
+    for outcome, names in (("true", ["step"]), (named, ["step"]), ("true", [])):
+        run_soak({"step": f"printf x >> '{runs}'; {outcome}"}, {}, *names)
+
+    assert runs.read_text("utf-8") == runs_in_all
