@@ -221,6 +221,7 @@ async def false_alarms_come_in_a_burst(world, seconds):
     for _ in range(BURST):
         world.service.raise_false_alarm()
     await world.stay_awake(seconds)
+    world.service.repeat_awaited_events()
 
 
 @fault("100s")

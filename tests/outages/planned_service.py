@@ -28,7 +28,7 @@ class PlannedService(EventService):
         self.plan, self.event_at, self.error, self.false_alarms = plan, event_at, None, 0
         self.acted, self.certified_at, self.changes = [], {}, []
         """Each call's time and phase, the time of each phase's first result, and each block's time and logs."""
-        self.event_log, self._decided = None, set()
+        self.event_log, self._decided, self._seen = None, set(), []
         chain = world.chain
         self.source = plan.write(chain.epoch + event_at, chain.ledger.head.number + event_at // BLOCK_S)
         super().__init__(self._load, world)
@@ -59,6 +59,12 @@ class PlannedService(EventService):
                 await self.world.until(self.event_at + after_s - 1)
                 if wait.spelling == "event":
                     self.chain.emit(sources.EMITTER, "Seen(uint256)", wait.number)
+                    self._seen.append(wait.number)
+
+    def repeat_awaited_events(self):
+        """Emit the awaited events again for later executions, whose `any_of` may else wait for a distant time."""
+        for number in self._seen:
+            self.chain.emit(sources.EMITTER, "Seen(uint256)", number)
 
     def raise_false_alarm(self):
         self.false_alarms += 1
