@@ -1,11 +1,7 @@
-# Each target installs its own dependencies. `make demo` needs only Python ≥ 3.11 and npm; later runs work offline.
-ifndef PYTHON
-PYTHON := python3
-# A Python that was built without profile-guided optimization, as pyenv builds it by default, needs a third more CPU
-# time. Prefer the system's then, which the images and the systemd units use too.
-IS_OPTIMIZED := import ensurepip, sys, sysconfig; sys.exit(sys.version_info < (3, 11) or sys.prefix != "/usr" and "--enable-optimizations" not in sysconfig.get_config_var("CONFIG_ARGS"))
-OPTIMIZED_PYTHON = $(shell for python in python3 /usr/bin/python3; do $$python -c '$(IS_OPTIMIZED)' 2> /dev/null && echo $$python && break; done)
-endif
+# Each target installs its own dependencies. `make demo` needs only Python ≥ 3.14 and npm; later runs work offline.
+# Prefer the version in .python-version. On a later one, pip must compile ckzg, which eth-account needs.
+PYTHON_VERSION := $(shell cat .python-version)
+PYTHON ?= $(if $(shell command -v python$(PYTHON_VERSION)),python$(PYTHON_VERSION),python3)
 BIN := .venv/bin
 CORES = $(shell nproc 2> /dev/null || getconf _NPROCESSORS_ONLN)
 MYPY_CACHE = $${MYPY_CACHE_DIR:-.mypy_cache}
@@ -141,11 +137,11 @@ clean: ## Remove the installed tools and environments
 
 # ── Setup: each stamp file is rebuilt only when its lock file changes ─────────────────────────────────
 
-.setup/venv:
+.setup/venv: .python-version
 	@echo "Setting up: virtual environment"
 	@mkdir -p .setup
-	@$(or $(OPTIMIZED_PYTHON),$(PYTHON)) -c 'import sys; sys.exit("Python 3.11 or later is needed, this is " + sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
-	@$(or $(OPTIMIZED_PYTHON),$(PYTHON)) -m venv .venv
+	@$(PYTHON) -c 'import sys; sys.exit("Python 3.14 or later is needed, this is " + sys.version.split()[0] if sys.version_info < (3, 14) else 0)'
+	@$(PYTHON) -m venv --clear .venv
 	@touch $@
 
 .setup/run: .setup/venv requirements/install.txt requirements/run.txt requirements/client.txt requirements/wasm.txt requirements/build.txt pyproject.toml
@@ -184,7 +180,7 @@ clean: ## Remove the installed tools and environments
 # Only `make soak` needs these analysis tools.
 .setup/analysis/ready: .setup/run .setup/contracts requirements/analysis.txt
 	@echo "Setting up: slither and halmos"
-	@$(PYTHON) -m venv .setup/analysis
+	@$(PYTHON) -m venv --clear .setup/analysis
 	@.setup/analysis/bin/pip install -q --disable-pip-version-check --require-hashes -r requirements/analysis.txt
 	@touch $@
 
@@ -197,10 +193,10 @@ clean: ## Remove the installed tools and environments
 	@VENV=.setup/lowest; $(INSTALL) --no-deps --require-hashes -r requirements/lowest.txt
 	@touch $@
 
-# MkDocs needs a later patch release of Python than Debian 12's.
-.setup/site/ready: requirements/docs.txt
+# MkDocs has its own environment, so that its versions do not constrain ours.
+.setup/site/ready: .python-version requirements/docs.txt
 	@echo "Setting up: MkDocs"
-	@$(PYTHON) -m venv .setup/site
+	@$(PYTHON) -m venv --clear .setup/site
 	@.setup/site/bin/pip install -q --disable-pip-version-check --require-hashes -r requirements/docs.txt
 	@touch $@
 

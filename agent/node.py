@@ -20,7 +20,7 @@ from functools import partial
 
 import structlog
 from prometheus_client.metrics_core import Metric as Family
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from agent.config import AgentConfig
 from agent.duty import Duty

@@ -6,7 +6,7 @@ hexadecimal. Times are Unix timestamps in chain time.
 
 from typing import Literal, NotRequired
 
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from hourglass.records.stream_health import StreamHealth
 

@@ -10,8 +10,8 @@ import pytest
 TESTS = {
     "tests/unit/common": "structlog",
     "tests/unit/keystores": "cryptography, eth-hash",
-    "tests/unit/chain/test_signing.py": "coincurve, eth-keys, eth-account, safe-pysha3",
-    "tests/unit/chain/test_account.py": "coincurve, eth-account",
+    "tests/unit/chain/test_signing.py": "btclib-secp256k1, eth-account, safe-pysha3",
+    "tests/unit/chain/test_account.py": "btclib-secp256k1, eth-account",
     "tests/unit/chain/test_web3_private_names.py": "web3",
     "tests/unit/bls/test_backends.py": "mclbn256, py_ecc, wasmtime",
     "tests/unit/bus": "nats-py, nkeys, cryptography",

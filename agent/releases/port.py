@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from agent.performers.port import Performer
 from agent.reading.other_chains import OtherChains

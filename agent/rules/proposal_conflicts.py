@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 import structlog
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from hourglass.certificate.digests import observations_hash, proposal_digest_of_hash
 from hourglass.certificate.slots import Slot

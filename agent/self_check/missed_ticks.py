@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.slots import ObservationSlot

@@ -1,14 +1,14 @@
 module hourglass-workflow
 
-go 1.23.6
+go 1.27
 
-// Only the example needs these modules. Their versions are those of Hourglass's template.
-require google.golang.org/grpc v1.71.1
+// Only the example needs these modules.
+require google.golang.org/grpc v1.86.0
 
 require (
-	golang.org/x/net v0.36.0 // indirect
-	golang.org/x/sys v0.33.0 // indirect
-	golang.org/x/text v0.26.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20250303144028-a0af3efb3deb // indirect
-	google.golang.org/protobuf v1.36.6 // indirect
+	golang.org/x/net v0.65.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5 // indirect
+	google.golang.org/protobuf v1.36.12 // indirect
 )

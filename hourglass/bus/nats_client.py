@@ -5,25 +5,20 @@ Incoming messages bypass nats-py's dispatch path, which is four times slower.
 
 import asyncio
 import re
-import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from random import shuffle
-from types import ModuleType
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
 import nats.errors
 import nats.js.errors
 from nats.aio import client as client_module
-from nats.aio import subscription as subscription_module
-from nats.aio import transport as transport_module
 from nats.aio.client import Client, Server, _validate_subject
 from nats.aio.msg import Msg
 from nats.aio.subscription import Subscription
 from nats.aio.transport import TcpTransport
-from nats.js import client as jetstream_module
 from nats.protocol import parser
 
 from hourglass.bus.config import BusConfig
@@ -186,24 +181,6 @@ class _Transport(TcpTransport):
 
 
 client_module.TcpTransport = _Transport  # type: ignore[attr-defined]
-
-
-# mirrors asyncio's signature
-async def wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:  # noqa: ASYNC109
-    """Backport of Python 3.12's `asyncio.wait_for`.
-
-    Earlier Python versions ignore a cancellation that arrives at the same time as the result. A surrounding timeout
-    cancels only once. A retry loop could then run forever.
-    """
-    async with asyncio.timeout(timeout):
-        return await awaitable
-
-
-if sys.version_info < (3, 12):
-    _asyncio = ModuleType("asyncio")
-    vars(_asyncio).update(vars(asyncio), wait_for=wait_for)
-    for _module in (client_module, transport_module, subscription_module, jetstream_module):
-        _module.asyncio = _asyncio  # type: ignore[attr-defined]
 
 
 class NodeClient(Client):

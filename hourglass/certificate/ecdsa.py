@@ -1,63 +1,11 @@
-"""secp256k1 signatures in the format of the EVM's ecrecover: 65 bytes r ‖ s ‖ v, with v 27 or 28 and low s (EIP-2).
-
-The module uses libsecp256k1 if `coincurve` is installed (it has no wheel for Python 3.14). Otherwise it falls back to
-the pure-Python eth-keys, which takes milliseconds instead of microseconds.
-"""
+"""secp256k1 signatures in the format of the EVM's ecrecover: 65 bytes r ‖ s ‖ v, with v 27 or 28 and low s (EIP-2)."""
 
 from collections.abc import Iterator
-from functools import lru_cache
 from typing import Protocol
 
+from hourglass.certificate.secp256k1 import public_key_of, recovered_key, sign_recoverable
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest
-
-try:
-    from coincurve import PrivateKey, PublicKey
-except ImportError:
-    from eth_keys.backends.native.main import NativeECCBackend
-    from eth_keys.datatypes import PrivateKey as PlainPrivateKey
-    from eth_keys.datatypes import Signature
-
-    _PLAIN = NativeECCBackend()
-
-    def sign_recoverable(secret: bytes, digest: bytes) -> bytes:
-        """Return a deterministic (RFC 6979), low-s signature of 65 bytes: r ‖ s ‖ v, with v 0 or 1."""
-        return _PLAIN.ecdsa_sign(digest, PlainPrivateKey(secret, _PLAIN)).to_bytes()
-
-    def recovered_key(signature: bytes, digest: bytes) -> bytes | None:
-        """Recover the signer's 64-byte public key, or return None if the signature is invalid."""
-        try:
-            return _PLAIN.ecdsa_recover(digest, Signature(signature, backend=_PLAIN)).to_bytes()
-        except Exception:  # eth-keys raises a different error type for each defect
-            return None
-
-    def public_key_of(secret: bytes) -> bytes:
-        """Return the 64-byte public key of a secret key."""
-        return _PLAIN.private_key_to_public_key(PlainPrivateKey(secret, _PLAIN)).to_bytes()
-
-else:
-
-    @lru_cache(16)
-    def _key(secret: bytes) -> PrivateKey:
-        """Return a cached key object, because creating one takes twice as long as signing."""
-        return PrivateKey(secret)
-
-    def sign_recoverable(secret: bytes, digest: bytes) -> bytes:
-        """Return a deterministic (RFC 6979), low-s signature of 65 bytes: r ‖ s ‖ v, with v 0 or 1."""
-        return _key(bytes(secret)).sign_recoverable(digest, hasher=None)
-
-    def recovered_key(signature: bytes, digest: bytes) -> bytes | None:
-        """Recover the signer's 64-byte public key, or return None if the signature is invalid."""
-        try:
-            key = PublicKey.from_signature_and_message(signature, digest, hasher=None)
-        except Exception:  # invalid r or s; some coincurve releases raise a bare Exception
-            return None
-        return key.format(compressed=False)[1:]
-
-    def public_key_of(secret: bytes) -> bytes:
-        """Return the 64-byte public key of a secret key."""
-        return PublicKey.from_secret(secret).format(compressed=False)[1:]
-
 
 SIGNATURE_BYTES = 65
 V_OFFSET = 27

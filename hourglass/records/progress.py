@@ -6,7 +6,7 @@ Ticks and refusals are off-chain. The report is unsigned, so it can mislead a re
 from typing import Annotated, NotRequired
 
 from pydantic import Field, TypeAdapter, ValidationError
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 MAX_PROGRESS_EXECUTIONS = 16
 """The most executions that one request may name."""

@@ -6,7 +6,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal, NamedTuple, NotRequired
 
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

@@ -15,7 +15,7 @@ from dataclasses import fields, is_dataclass
 from functools import cache
 from typing import Any
 
-from typing_extensions import is_typeddict
+from typing import is_typeddict
 
 from surface.sources import is_project_code, module_tree, project_modules
 

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from aiohttp import web
-from coincurve import PrivateKey
 from eth_account import Account as EthAccount
 from eth_hash.auto import keccak
 
 from hourglass.certificate.ecdsa import address_of, sign_digest
+from hourglass.certificate.secp256k1 import public_key_of
 from hourglass.workflow.identifiers import Digest
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -48,7 +48,7 @@ class Web3Signer:
         return self.signed(request.match_info["rest"].rsplit("/", 1)[-1], await request.json())
 
     def public_key(self, secret: bytes) -> bytes:
-        return PrivateKey(secret).public_key.format(compressed=False)[1:]
+        return public_key_of(secret)
 
     def signed(self, identifier: str, body: dict[str, Any]) -> web.Response:
         named = {"0x" + self.public_key(secret).hex(): secret for secret in self.secrets}

@@ -77,8 +77,14 @@ def test_requests_collect_while_the_endpoint_is_busy_but_never_wait_for_a_slow_o
         assert await send_during(joint, MAX_HOLD_S / 2) == pytest.approx(MAX_HOLD_S / 2, abs=1e-4)
         assert await send_during(joint, 30) == pytest.approx(MAX_HOLD_S, abs=1e-4)
         idle_at = asyncio.get_running_loop().time()
-        await all_of(joint, "c", "d")
-        assert posted == [(idle_at, ["c", "d"])]
+        submitted: list[str] = []  # the simulated loop starts tasks in a random order
+
+        async def submit(method: str) -> None:
+            submitted.append(method)
+            await joint.submit(asked(method))
+
+        await asyncio.gather(submit("c"), submit("d"))
+        assert posted == [(idle_at, submitted)]
 
     run_simulated(main, 0)
 
