@@ -111,24 +111,24 @@ class AgentConfig(StrictModel):
         return tuple(map(expand_home, values))
 
     @model_validator(mode="after")
-    def _require_workflows_or_performer(self) -> "AgentConfig":
+    def _require_workflows_or_performer(self) -> AgentConfig:
         if not self.workflows and self.performer is None and self.releases is None:
             raise ValueError("the agent has no code to run: set releases, workflows or performer")
         return self
 
     @model_validator(mode="after")
-    def _require_releases_contract(self) -> "AgentConfig":
+    def _require_releases_contract(self) -> AgentConfig:
         if self.releases is not None and self.chain.releases is None:
             raise ValueError("releases needs chain.releases, the address of the Releases contract")
         return self
 
     @model_validator(mode="after")
-    def _check_watched_chains(self) -> "AgentConfig":
+    def _check_watched_chains(self) -> AgentConfig:
         check_watched_chains(self.chain, self.chains)
         return self
 
     @model_validator(mode="after")
-    def _check_local_or_remote_signer(self) -> "AgentConfig":
+    def _check_local_or_remote_signer(self) -> AgentConfig:
         local_settings = [self.operator_key, self.bls_key, self.journal]
         local_settings += [
             key

@@ -72,7 +72,7 @@ class Ticket:
     size: int
     """The message's size in bytes."""
     is_tick: bool
-    lane: "Lane | None" = None
+    lane: Lane | None = None
     """The lane in which the message runs or waits. None while the message is in the intake."""
     owner: Owner | None = None
     code_s: float | None = None

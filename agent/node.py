@@ -17,10 +17,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import TypedDict
 
 import structlog
 from prometheus_client.metrics_core import Metric as Family
-from typing import TypedDict
 
 from agent.config import AgentConfig
 from agent.duty import Duty
@@ -74,7 +74,7 @@ log = structlog.get_logger(__name__)
 async def run(
     config: AgentConfig,
     connections: Connections,
-    ready: Callable[["AgentNode"], None] | None = None,
+    ready: Callable[[AgentNode], None] | None = None,
     stopping: asyncio.Event | None = None,
 ) -> None:
     """Run an agent until cancelled. `ready` is called with the node once it accepts requests.
@@ -211,7 +211,7 @@ class AgentNode:
         return self.io.lanes.in_flight
 
     async def serve_requests(
-        self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None, port: int | None = None
+        self, config: AgentConfig, ready: Callable[[AgentNode], None] | None, port: int | None = None
     ) -> None:
         """Subscribe to requests and handle them until `stopping` is set."""
         self.port = port

@@ -118,12 +118,12 @@ class AggregatorConfig(StrictModel):
         return not self.deliver_unpaid if "deliver_unpaid" in self.model_fields_set else None
 
     @model_validator(mode="after")
-    def _validate_destination_chains(self) -> "AggregatorConfig":
+    def _validate_destination_chains(self) -> AggregatorConfig:
         check_destination_chains(self.chain, self.chains)
         return self
 
     @model_validator(mode="after")
-    def _require_task_mailbox(self) -> "AggregatorConfig":
+    def _require_task_mailbox(self) -> AggregatorConfig:
         if self.tasks is not None and self.chain.task_mailbox is None:
             raise ValueError("`tasks` requires `chain.task_mailbox`: set it to the TaskMailbox address")
         return self

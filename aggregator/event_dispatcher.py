@@ -139,7 +139,7 @@ class EventDispatcher:
                     follower.add_backfilled(event)
                 case _:
                     follower.add(event)
-        except (RewindError, IllegalTransitionError):
+        except RewindError, IllegalTransitionError:
             raise
         except Exception:
             log.exception("a kind of work can't follow the chain's events", follower=type(follower).__name__)

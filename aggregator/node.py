@@ -127,7 +127,7 @@ async def run(
     chain: Chain,
     bus: Bus,
     account: SigningAccount,
-    ready: Callable[["AggregatorNode"], None] | None = None,
+    ready: Callable[[AggregatorNode], None] | None = None,
     contracts: Contracts = Contracts(),
     stopping: asyncio.Event | None = None,
     extensions: Sequence[ExtensionFactory] = (),
@@ -198,7 +198,7 @@ def _build_node(
     contracts: Contracts,
     factories: Sequence[ExtensionFactory],
     stopping: asyncio.Event,
-) -> "AggregatorNode":
+) -> AggregatorNode:
     """Build the node: first its core components, then the extensions, and last the event and response dispatchers."""
     forecast: Signal[[AttemptContext]] = Signal()
     conflict_proven: Signal[[Equivocation]] = Signal()
@@ -346,7 +346,7 @@ class AggregatorNode(NodeParts):
         return NodeReport(self)
 
     async def run_tasks(
-        self, group: asyncio.TaskGroup, port: int | None, ready: Callable[["AggregatorNode"], None] | None
+        self, group: asyncio.TaskGroup, port: int | None, ready: Callable[[AggregatorNode], None] | None
     ) -> None:
         """Run the node's tasks until `stopping` is set. Work that was started in `group` keeps running until it
         finishes.

@@ -5,7 +5,6 @@ The loop does not use `tenacity`, because every phase's reads pass through it, a
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import structlog
 
@@ -17,12 +16,11 @@ INITIAL_READ_BACKOFF_S = 0.1
 MAX_READ_BACKOFF_S = 5.0
 """Maximum seconds between two tries of a read."""
 
-T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
 
-async def retry_forever(read: Callable[[], Awaitable[T]], **log_fields: object) -> T:
+async def retry_forever[T](read: Callable[[], Awaitable[T]], **log_fields: object) -> T:
     """Call `read` until it stops raising ChainError, with exponential backoff, and return its result.
 
     The keyword arguments are added to the warning that is logged, at doubling intervals, while the retries continue.

@@ -7,14 +7,11 @@ import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Generic, ParamSpec
 
 from hourglass.workflow.identifiers import ExecutionId
 
-P = ParamSpec("P")
 
-
-class Signal(Generic[P]):
+class Signal[**P]:
     """Calls its receivers synchronously, in the order in which they connected."""
 
     def __init__(self) -> None:

@@ -4,9 +4,7 @@ Stake weights are decimal strings, because they exceed the integer precision of 
 hexadecimal. Times are Unix timestamps in chain time.
 """
 
-from typing import Literal, NotRequired
-
-from typing import TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from hourglass.records.stream_health import StreamHealth
 

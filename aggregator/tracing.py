@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import Self, TypeVar
+from typing import Self
 
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Call, Receipt
@@ -27,7 +27,6 @@ MAX_STEPS = 4_096
 Without a limit, repeated messages from operators could make a trace too large for the trace collector.
 """
 
-T = TypeVar("T")
 Published = PhaseRequest | Proposal | ShortProposal | SeriesProposal | TickCertificate
 
 
@@ -79,11 +78,11 @@ class AttemptSpans:
         with report_span(self.tracer, span):
             await publish(None if belongs_to is None else belongs_to.context.traceparent)
 
-    def certify_with_span(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def certify_with_span[T](self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run `certify` in a span, and also record a span for the time from the request to quorum."""
         return certify() if self.root is None else self._trace_certification(slot, certify)
 
-    async def _trace_certification(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> T:
+    async def _trace_certification[T](self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> T:
         request_span = self._publish_spans.get((PhaseRequest, slot.tick, Round(0)))
         reached = None if request_span is None else self._new_child_span("reach threshold", slot)
         if request_span is not None and reached is not None:

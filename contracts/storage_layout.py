@@ -45,7 +45,7 @@ class Member:
         """Its first byte, counted over the struct's slots."""
         return self.slot * SLOT_BYTES + self.offset
 
-    def overlaps(self, other: "Member") -> bool:
+    def overlaps(self, other: Member) -> bool:
         """Do they share a byte?"""
         return self.first < other.first + other.bytes and other.first < self.first + self.bytes
 

@@ -38,7 +38,7 @@ class Reason(Enum):
     cause: str
     advice: str
 
-    def __new__(cls, code: str, fault: Fault, summary: str, cause: str, advice: str) -> "Reason":
+    def __new__(cls, code: str, fault: Fault, summary: str, cause: str, advice: str) -> Reason:
         """Create an enum member whose value is its code."""
         reason = object.__new__(cls)
         reason._value_ = code

@@ -191,7 +191,7 @@ def with_pair_decode_cache(shape: FieldCodec) -> FieldCodec:
         try:
             first, last = value
             return read(last, *first)
-        except (TypeError, ValueError):  # the value has another structure or is not hashable
+        except TypeError, ValueError:  # the value has another structure or is not hashable
             return shape.unpack(value)
 
     return replace(shape, unpack=unpack)

@@ -105,7 +105,7 @@ def decode_release_state(notes: Mapping[str, str], creator: Address, digest: byt
         status, detail, until = islice(json.loads(notes[_key(creator)])[digest.hex()], 3)
         if isinstance(detail, str) and (until is None or (type(until) is int and 0 <= until < 2**37)):
             return ReleaseState(ReleaseStatus(status), _printable(detail), until)
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         pass
     return ReleaseState(ReleaseStatus.UNKNOWN)
 

@@ -83,7 +83,7 @@ class Subject(NamedTuple):
         return prefix if self.operator is None else f"{prefix}.{self.operator.hex()}"
 
     @classmethod
-    def parse(cls, subject: str) -> "Subject":
+    def parse(cls, subject: str) -> Subject:
         """Parse a subject. Raises DecodeError(SUBJECT_MISMATCH) if it is not a valid message subject."""
         verb, *tokens = subject.split(".")
         try:

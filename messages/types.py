@@ -153,7 +153,7 @@ class ShortProposal:
     """The aggregator's signature over the digest of the full proposal, whose observations are sorted by operator."""
 
     @classmethod
-    def of(cls, proposal: Proposal, table: "AnyTable") -> "ShortProposal":
+    def of(cls, proposal: Proposal, table: AnyTable) -> ShortProposal:
         """Shorten a proposal whose observations are equal, and sorted by operator."""
         positions = (table.index_of(observation.operator) for observation in proposal.observations)
         indices = [index for index in positions if index is not None]
@@ -162,7 +162,7 @@ class ShortProposal:
         value = proposal.observations[0].value
         return cls(*context, bitmap, value, proposal.aggregator, proposal.signature)
 
-    def expand(self, table: "AnyTable") -> Proposal:
+    def expand(self, table: AnyTable) -> Proposal:
         """Return the full proposal with unsigned observations. It has none if the bitmap does not fit the table."""
         observations = _unsigned_observations(table.addresses, self.observers, self.value)
         context = self.slot, self.operator_set, self.inputs_hash

@@ -60,7 +60,7 @@ class ViewCalls:
         condition: Condition,
         number: BlockNumber,
         results: Sequence[tuple[PhaseIndex, bytes | None]],
-    ) -> "ViewCalls | None":
+    ) -> ViewCalls | None:
         """Run the condition's view calls at a block. Return None if there are no such calls. Raises ChainError."""
         calls = dict.fromkeys(leaf for leaf in leaves_of(condition) if isinstance(leaf, CallReturnsTrue))
         if not calls:

@@ -26,7 +26,7 @@ class Window:
     has_passed: bool
 
     @classmethod
-    async def find(cls, start: ReadBlock, end: ChainTime, confirmed: ReadBlock, chain: Chain) -> "Window":
+    async def find(cls, start: ReadBlock, end: ChainTime, confirmed: ReadBlock, chain: Chain) -> Window:
         """Return the window with this end, as far as the confirmed block."""
         after = await first_block_at_or_after(ChainTime(end + 1), start, confirmed, chain)
         if after is None:

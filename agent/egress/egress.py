@@ -41,7 +41,7 @@ class Egress:
         """The secrets that the author's code may have seen."""
         self._gateway = gateway
 
-    def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> "Egress":
+    def for_loaded_code(self, hosts: Iterable[str], secrets: Iterable[str]) -> Egress:
         """Return this object unchanged. A release's hosts and secrets come from its manifest, so the arguments are
         ignored.
         """

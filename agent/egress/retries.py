@@ -35,5 +35,5 @@ def retry_delay_s(outcome: Response | RefusedError, attempt: int, now: float, ji
     try:
         date = parsedate_to_datetime(value)
         return max(backoff_s, date.replace(tzinfo=date.tzinfo or UTC).timestamp() - now)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return backoff_s

@@ -48,7 +48,7 @@ class HostProcess:
     """Resolves to the CPU seconds that the start took."""
     _reading: asyncio.Task[None] = field(init=False)
     _pending: dict[int, asyncio.Future[tuple[str, Any]]] = field(default_factory=dict)
-    _numbers: "count[int]" = field(default_factory=count)
+    _numbers: count[int] = field(default_factory=count)
     alive: bool = True
 
     async def call(self, operation: str, *arguments: object) -> Any:

@@ -60,7 +60,7 @@ async def check_journal_freshness(
 
 async def run_heartbeat(
     chain: Chain, signer: OperatorSigner, read_every_s: float = 0.0
-) -> AsyncGenerator[SignerError | None, None]:
+) -> AsyncGenerator[SignerError | None]:
     """Write journal heartbeats forever. Yield None after each success, and the error after each signer failure.
 
     A failed heartbeat is retried at the next interval. Each failure reason is logged once until it changes or clears.

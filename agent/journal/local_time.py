@@ -18,13 +18,13 @@ class LocalTime(NamedTuple):
     boot_id: str = ""
     uptime_s: int = 0
 
-    def seconds_since(self, earlier: "LocalTime") -> int:
+    def seconds_since(self, earlier: LocalTime) -> int:
         """Return the elapsed time. Within one boot, setting the wall clock neither lengthens nor shortens it."""
         if self.boot_id and self.boot_id == earlier.boot_id and self.uptime_s >= earlier.uptime_s:
             return self.uptime_s - earlier.uptime_s
         return self.unix - earlier.unix
 
-    def corrected_unix(self, now: "LocalTime", chain_time: int) -> int:
+    def corrected_unix(self, now: LocalTime, chain_time: int) -> int:
         """Return `unix`, lowered if the wall clock has since been set back and now agrees with the chain.
 
         Both readings must come from one process. Neither a wrong clock nor a stale head alone can lower the result.

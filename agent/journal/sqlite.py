@@ -28,7 +28,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.journal.deferrals import SELECT_DEFERRAL, insert_deferrals, read_deferrals, scope_key
 from agent.journal.freshness import SELECT_HEARTBEAT_CLOCK, plan_set_watermarks, replace_heartbeat_clock
@@ -63,7 +63,6 @@ from hourglass.runtime.disk_sync import SQLITE_PRAGMAS
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId
 from messages.types import Attestation, Observation
 
-T = TypeVar("T")
 LOCK_TIMEOUT_S = 1.0
 """How long to wait for the database lock. A read-only inspection (`agent.journal.reader`) releases the lock quickly,
 whereas another running agent never releases it.
@@ -107,7 +106,7 @@ class Journal:
     _access_lock: threading.RLock = field(default_factory=threading.RLock)
     _marked_generation: int = 0
     """The commit counter last written to the high-water mark file."""
-    _queued: list["_QueuedWrite"] = field(default_factory=list)
+    _queued: list[_QueuedWrite] = field(default_factory=list)
     """Attestations waiting to be written. Each belongs to a thread that is waiting for the journal's lock."""
     _may_have_pruned: bool = True
     """True if any attempt may have been pruned. While False, lookups in the table of pruned attempts are skipped."""
@@ -120,7 +119,7 @@ class Journal:
 
     @classmethod
     @contextmanager
-    def open(cls, path: Path) -> Iterator["Journal"]:
+    def open(cls, path: Path) -> Iterator[Journal]:
         """Open or create a journal.
 
         Raises SignerError(JOURNAL_UNAVAILABLE) if the journal is locked, corrupt or behind its high-water mark.
@@ -300,7 +299,7 @@ class Journal:
             if own_write.recorded is None:
                 self._queued.remove(own_write)
 
-    def _commit_queued_attestations(self, own_write: "_QueuedWrite") -> JournalEntry:
+    def _commit_queued_attestations(self, own_write: _QueuedWrite) -> JournalEntry:
         """Record all queued attestations in one commit, so that they share one fsync (group commit)."""
         self._sync_high_water_mark()
         # An open transaction can still fail, so it must not mark other threads' entries as recorded.
@@ -427,7 +426,7 @@ class Journal:
             self._slots.add([_filter_key(observation.slot)])
             yield observation_row(observation)
 
-    def _iter_table(self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
+    def _iter_table[T](self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
         with self._access_lock, _translate_storage_errors(self.path, sqlite3.Error):
             rows = self._connection.execute(f"SELECT * FROM {table} ORDER BY rowid")
         while True:

@@ -86,7 +86,7 @@ class PerformerConfig(StrictModel):
         return value
 
     @model_validator(mode="after")
-    def _check_address_or_container(self) -> "PerformerConfig":
+    def _check_address_or_container(self) -> PerformerConfig:
         if (self.address is None) == (self.container is None):
             raise ValueError("set exactly one of `address` and `container`")
         if self.container is not None and (self.command or self.ca_file is not None):

@@ -22,7 +22,7 @@ def _signal_group(group: int, signal_number: signal.Signals) -> None:
         os.killpg(group, signal_number)
 
 
-def _terminate_on_stdin_close(child: "subprocess.Popen[bytes]") -> None:
+def _terminate_on_stdin_close(child: subprocess.Popen[bytes]) -> None:
     while os.read(sys.stdin.fileno(), 1024):
         pass
     _signal_group(child.pid, signal.SIGTERM)

@@ -90,7 +90,7 @@ class GrpcPerformer(BuiltinReducers):
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, config: PerformerConfig) -> AsyncIterator["GrpcPerformer"]:
+    async def open(cls, config: PerformerConfig) -> AsyncIterator[GrpcPerformer]:
         """Create a client, and close its connection on exit. Raises ConfigError if `ca_file` cannot be read."""
         performer = cls(config)
         try:
@@ -351,7 +351,7 @@ async def _call(
             response_deserializer=response_type.FromString,
         )
         response = await rpc(request, timeout=max(timeout_s, 0.001))
-    except (asyncio.CancelledError, grpc.aio.UsageError):
+    except asyncio.CancelledError, grpc.aio.UsageError:
         task = asyncio.current_task()
         if task is not None and task.cancelling():
             raise  # the task itself is cancelled, not only this call

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, NoReturn, TypeAlias, cast
+from typing import Any, NoReturn, cast
 
 import grpc
 import structlog
@@ -56,7 +56,7 @@ OPTIONS = (
     ("grpc.so_reuseport", 0),
 )
 
-Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
+type Context = grpc.aio.ServicerContext[Any, Any]
 log = structlog.get_logger(__name__)
 
 
@@ -157,7 +157,7 @@ async def _abort(context: Context, code: grpc.StatusCode, reason: Reason, detail
 
 def _unary_handler(
     call: Callable[[Any, Any], Awaitable[Message]], request: Any
-) -> "grpc.RpcMethodHandler[Any, Any]":
+) -> grpc.RpcMethodHandler[Any, Any]:
     return grpc.unary_unary_rpc_method_handler(
         call,
         request_deserializer=request.FromString,

@@ -137,7 +137,7 @@ class PythonPerformer:
         release: bytes | None = None,
         egress: Egress | None = None,
         release_rules: Rules = Rules.UNSTATED,
-    ) -> AsyncIterator["PythonPerformer"]:
+    ) -> AsyncIterator[PythonPerformer]:
         """Start the worker process, and stop it on exit.
 
         Args:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sized
 from dataclasses import dataclass
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgpack
 from pydantic import ConfigDict, Field, ValidationError
@@ -44,7 +44,6 @@ LOAD_REASONS = frozenset(
 )
 
 Message = dict[str, Any]
-Container = TypeVar("Container", bound=Sized)
 
 
 class ProtocolError(Exception):
@@ -113,7 +112,7 @@ class MessageDecoder:
             raise ProtocolError("a map with duplicate keys")
         return entries
 
-    def _count(self, container: Container) -> Container:
+    def _count[Container: Sized](self, container: Container) -> Container:
         self._items += 1 + len(container)
         if self._items > MAX_ITEMS:
             raise ProtocolError(f"a message with more than {MAX_ITEMS} items")

@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
 
 from agent.reading.read_limits import (
     MAX_BLOCKS,
@@ -50,8 +49,6 @@ RETRY_TIMEOUT_S = 12.0
 block but rejects the read. One URL may serve several nodes, so a retry can reach a node that is in sync.
 """
 
-T = TypeVar("T")
-
 
 def to_block_header(block: Block) -> BlockHeader:
     """Convert a header to the type that handlers receive."""
@@ -68,7 +65,7 @@ class ChainReads:
     budget: ReadBudget = field(default_factory=ReadBudget)
     _header: Block | None = None
     _semaphore: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_CONCURRENT_READS))
-    _earlier: dict[BlockNumber, "_EarlierReads"] = field(default_factory=dict)
+    _earlier: dict[BlockNumber, _EarlierReads] = field(default_factory=dict)
     _undecided: Counter[tuple[Address, bytes]] = field(default_factory=Counter)
     """The calls that `call_many` has counted and left to `call`."""
     _endpoint_has_block: bool = False
@@ -81,7 +78,7 @@ class ChainReads:
 
         return await self._read_with_retries(unchanged)
 
-    async def at(self, block: BlockNumber) -> "ChainReads":
+    async def at(self, block: BlockNumber) -> ChainReads:
         """Return the reads of a recent ancestor of the pinned block. The first use of a block counts as a read."""
         self.budget.count_earlier_block(id(self), block)
         if block not in self._earlier:
@@ -205,16 +202,16 @@ class ChainReads:
 
     # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
-    async def _read(self, read: Callable[[Block], Awaitable[T]]) -> T:
+    async def _read[T](self, read: Callable[[Block], Awaitable[T]]) -> T:
         self.budget.count_read()
         return await self._read_uncounted(read)
 
-    async def _read_uncounted(self, read: Callable[[Block], Awaitable[T]]) -> T:
+    async def _read_uncounted[T](self, read: Callable[[Block], Awaitable[T]]) -> T:
         self.point.on_read()
         async with self._semaphore:
             return await self._read_with_retries(read)
 
-    async def _read_with_retries(self, read: Callable[[Block], Awaitable[T]]) -> T:
+    async def _read_with_retries[T](self, read: Callable[[Block], Awaitable[T]]) -> T:
         failed = ChainError(Reason.CHAIN_UNREACHABLE, "The RPC endpoint did not respond in time.")
         loop = asyncio.get_running_loop()
         retry_until = self.until

@@ -69,7 +69,7 @@ class Acceptance:
         matches = [baseline for baseline in self._baselines() if self._permissions(baseline) == permissions]
         return matches[0] if permissions and matches and self._suspending_release() is None else None
 
-    def without_listing(self, digest: bytes) -> "Acceptance":
+    def without_listing(self, digest: bytes) -> Acceptance:
         """Return the acceptance that would apply if the operator removed the release from `decisions`."""
         return replace(
             self, listings={other: listing for other, listing in self.listings.items() if other != digest}

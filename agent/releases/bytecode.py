@@ -91,9 +91,7 @@ def _write(batch: Sequence[tuple[Path, bytes]]) -> None:
             (cache / f"{source.stem}.{sys.implementation.cache_tag}.pyc").write_bytes(compiled)
 
 
-async def _compile(
-    sources: Sequence[Path], confinement: Confinement
-) -> AsyncGenerator[tuple[Path, bytes], None]:
+async def _compile(sources: Sequence[Path], confinement: Confinement) -> AsyncGenerator[tuple[Path, bytes]]:
     """Yield each source file with its bytecode. Stop early if the process ends or exceeds a limit."""
     await confinement.quota.wait_to_start_process()
     # The launcher runs the script only after confining it, so its report is not needed, and goes to standard error.

@@ -22,7 +22,7 @@ def compile_file(path: str) -> bytes:
             source = file.read()
         code = compile(source, path, "exec", dont_inherit=True)
         return MAGIC_NUMBER + UNCHECKED_HASH + source_hash(source) + marshal.dumps(code)
-    except (OSError, SyntaxError, ValueError, RecursionError, MemoryError):
+    except OSError, SyntaxError, ValueError, RecursionError, MemoryError:
         return b""
 
 

@@ -100,7 +100,7 @@ class CreatorConfig(StrictModel):
         """The `decisions` setting, parsed."""
         return {bytes.fromhex(digest[2:]): ListedRelease(value) for digest, value in self.decisions.items()}
 
-    def has_same_runtime(self, other: "CreatorConfig") -> bool:
+    def has_same_runtime(self, other: CreatorConfig) -> bool:
         """Return True if the entries differ at most in `POLICY_SETTINGS`."""
         return all(value == getattr(other, name) for name, value in self if name not in POLICY_SETTINGS)
 

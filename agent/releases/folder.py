@@ -70,7 +70,7 @@ class CreatorFolder:
         try:
             with self.bundle_file(digest).open("rb") as file:
                 return open_bundle(file.read(MAX_BUNDLE_BYTES + 1), digest)
-        except (OSError, ReleaseError):
+        except OSError, ReleaseError:
             return None
 
     def read_decision(self, digest: bytes, was_rejected: bool = False) -> Decision | None:
@@ -116,7 +116,7 @@ class CreatorFolder:
         try:
             stored = json.loads((self.path / "records.json").read_bytes())
             return {bytes.fromhex(digest): _decode_record(fields) for digest, fields in stored.items()}
-        except (FileNotFoundError, NotADirectoryError, ValueError, TypeError, KeyError, AttributeError):
+        except FileNotFoundError, NotADirectoryError, ValueError, TypeError, KeyError, AttributeError:
             return {}
 
     def write_records(self, records: Mapping[bytes, ReleaseRecord]) -> None:
@@ -168,7 +168,7 @@ def _read_decision_file(file: Path) -> Decision | None:
         return Decision(file.read_text("ascii").strip())
     except FileNotFoundError:
         return None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return Decision.UNREADABLE
 
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 
@@ -34,7 +34,6 @@ from hourglass.releases.manifest import Dependency, Manifest
 from hourglass.runtime.atomic_files import STAGING_PREFIX
 from hourglass.runtime.work_budget import Work, WorkBudget
 
-T = TypeVar("T")
 Download = Callable[[Announcement], Awaitable[bytes]]
 
 PLATFORM = sysconfig.get_config_var("SOABI")
@@ -124,7 +123,7 @@ class Installer:
             lambda: {digest: self.folder.read_decision(digest, digest in rejected) for digest in digests},
         )
 
-    async def in_thread(self, work: Callable[..., T], *arguments: Any) -> T:
+    async def in_thread[T](self, work: Callable[..., T], *arguments: Any) -> T:
         """Run a blocking function in a thread.
 
         If the caller is cancelled, wait for the function to finish. Otherwise it could write files after they were

@@ -50,7 +50,7 @@ class ReleaseManager(Releases):
     @asynccontextmanager
     async def open(
         cls, config: ReleasesConfig, sources: Sources, changed_settings: ChangedSettings = lambda: None
-    ) -> AsyncIterator["ReleaseManager"]:
+    ) -> AsyncIterator[ReleaseManager]:
         """Follow the accepted creators for the duration of the context. Raises ConfigError for an unusable folder."""
         with locked_directory(config.directory):
             async with asyncio.TaskGroup() as tasks:

@@ -33,7 +33,7 @@ async def follow_releases(
     chain: EvmChain,
     store: BundleStore,
     settings_file: Path | None = None,
-    changed_settings: "ChangedSettings" = lambda: None,
+    changed_settings: ChangedSettings = lambda: None,
     waiver: SandboxWaiver | None = None,
 ) -> AsyncIterator[Releases]:
     """Follow the accepted creators for the duration of the context. `waiver` comes from `find_local_waiver`.

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from agent.performers.port import Performer, PerformerCall, Reduction
 from agent.releases.creator import CreatorReleases
@@ -14,8 +13,6 @@ from hourglass.secrets.redaction import ConfinedText, redact
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import PhaseIndex
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +71,7 @@ class ReleasePerformer:
             reduction.definition_hash, timeout_s, lambda code, left_s: code.reduce(reduction, left_s)
         )
 
-    async def _call(
+    async def _call[T](
         self, definition_hash: bytes, timeout_s: float, call: Callable[[Performer, float], Awaitable[T]]
     ) -> T:
         clock = asyncio.get_running_loop().time

@@ -3,9 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
-
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
 from agent.performers.port import Performer
 from agent.reading.other_chains import OtherChains

@@ -48,7 +48,7 @@ async def _send(request: web.Request, data: bytes) -> web.StreamResponse:
             for start in range(0, len(data), CHUNK_BYTES):
                 await response.write(data[start : start + CHUNK_BYTES])
                 await asyncio.sleep(0)  # a write to a fast client does not yield to other tasks
-    except (TimeoutError, ConnectionError):
+    except TimeoutError, ConnectionError:
         if request.transport is not None:
             request.transport.abort()
     return response

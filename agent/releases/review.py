@@ -135,7 +135,7 @@ class Bundles:
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, config: AgentConfig) -> AsyncIterator["Bundles"]:
+    async def open(cls, config: AgentConfig) -> AsyncIterator[Bundles]:
         """Yield a reader, which connects to the bus on its first download."""
         async with AsyncExitStack() as stack:
             yield cls(config, stack)

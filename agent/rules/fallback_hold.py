@@ -25,7 +25,7 @@ class TickSenders:
 
     named: tuple[Address, ...] = ()
 
-    def including(self, sender: Address) -> "TickSenders":
+    def including(self, sender: Address) -> TickSenders:
         """Return the senders after a request."""
         return self if sender in self else TickSenders((*self.named, sender))
 

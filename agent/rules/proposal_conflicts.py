@@ -8,10 +8,9 @@ only for conflicts that lie so far apart that each would need a restart of its o
 from dataclasses import dataclass, field
 from functools import partial
 from operator import attrgetter
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 import structlog
-from typing import TypedDict
 
 from hourglass.certificate.digests import observations_hash, proposal_digest_of_hash
 from hourglass.certificate.slots import Slot
@@ -44,7 +43,7 @@ class SignedProposal(NamedTuple):
     signature: bytes
 
     @classmethod
-    def of(cls, proposal: Proposal | SeriesProposal) -> "SignedProposal":
+    def of(cls, proposal: Proposal | SeriesProposal) -> SignedProposal:
         """Summarize a proposal. The values of a keyed stream are too large to keep."""
         content_hash = (
             observations_hash(proposal.observations)
@@ -53,7 +52,7 @@ class SignedProposal(NamedTuple):
         )
         return cls(proposal.aggregator, proposal.inputs_hash, content_hash, proposal.signature)
 
-    def repeats(self, other: "SignedProposal") -> bool:
+    def repeats(self, other: SignedProposal) -> bool:
         """Return True if both propose the same."""
         return (self.inputs_hash, self.content_hash) == (other.inputs_hash, other.content_hash)
 

@@ -183,7 +183,7 @@ async def _awaits_another_form(chain: Chain, initiator: Address, result: Startin
         ((*_, topics),) = contract.decode_result(
             "terms", await chain.call_at_block(initiator, contract.encode_call("terms"), seen)
         )
-    except (RevertedError, ValueError):
+    except RevertedError, ValueError:
         return False
     awaited = tuple(topics)
     return (

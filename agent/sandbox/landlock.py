@@ -75,7 +75,7 @@ def _allow_reading(ruleset: int, path: str, hidden: Collection[str]) -> None:
 def _allow(ruleset: int, path: str, rights: int) -> None:
     try:
         descriptor = os.open(path, O_PATH)
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return
     try:
         if stat.S_ISDIR(os.fstat(descriptor).st_mode):

@@ -5,7 +5,7 @@ import os
 import time
 import types
 from collections.abc import Awaitable, Callable, Generator
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from agent.sandbox.quota import Quota
 
@@ -16,11 +16,9 @@ RESPONSE_ALLOWANCE_S = 150e-6
 that the account does not limit the rate of ordinary calls.
 """
 
-T = TypeVar("T")
-
 
 @types.coroutine
-def metered(work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
+def metered[T](work: Awaitable[T], quota: Quota | None) -> Generator[Any, Any, T]:
     """Await `work`, and charge the CPU time of each of its steps to the quota, if there is one."""
     steps = work.__await__()
     if quota is None:

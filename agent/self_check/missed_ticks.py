@@ -7,9 +7,7 @@ keeps running when the tick clock stops because the agent cannot see the chain.
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal
-
-from typing import TypedDict
+from typing import Literal, TypedDict
 
 from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.slots import ObservationSlot

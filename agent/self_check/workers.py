@@ -40,7 +40,7 @@ class WorkerCheck:
     """The error of the latest probe, or None if the probe succeeded."""
 
     @classmethod
-    async def start(cls, config: AgentConfig, has_waiver: bool = False) -> "WorkerCheck":
+    async def start(cls, config: AgentConfig, has_waiver: bool = False) -> WorkerCheck:
         """Create the check with its first result, so that the agent is never reported ready without evidence."""
         has_releases = config.releases is not None
         needs_sandbox = (has_releases and not has_waiver) or config.sandbox is not None

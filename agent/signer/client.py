@@ -58,7 +58,7 @@ class RemoteSigner:
 
     @classmethod
     @contextmanager
-    def open(cls, config: RemoteSignerConfig, is_committed: bool = False) -> Iterator["RemoteSigner"]:
+    def open(cls, config: RemoteSignerConfig, is_committed: bool = False) -> Iterator[RemoteSigner]:
         """Connect to the signer and verify its operator, so that an agent that cannot sign fails at startup. Blocks.
 
         Raises ConfigError(KEY_UNUSABLE) for an unusable TLS certificate, SignerError(SIGNER_UNREACHABLE) if the
@@ -207,7 +207,7 @@ class RemoteSigner:
                 return self._send_and_receive_on_socket(pooled, frame)
             except TimeoutError:
                 raise
-            except (OSError, EOFError):
+            except OSError, EOFError:
                 pass  # the signer may have restarted: retry on a new connection
         return self._send_and_receive_on_socket(self._connect(), frame)
 

@@ -38,7 +38,7 @@ class RemoteSignerConfig(StrictModel):
     """Timeout for one signer request."""
 
     @model_validator(mode="after")
-    def _check_transport(self) -> "RemoteSignerConfig":
+    def _check_transport(self) -> RemoteSignerConfig:
         _check_socket_or_tls(self, "ca_file", "client_certificate_file", "client_key_file")
         return self
 
@@ -62,7 +62,7 @@ class SignerListenConfig(StrictModel):
     """
 
     @model_validator(mode="after")
-    def _check_transport(self) -> "SignerListenConfig":
+    def _check_transport(self) -> SignerListenConfig:
         _check_socket_or_tls(self, "certificate_file", "key_file", "client_ca_file")
         if self.users and self.socket is None:
             raise ValueError("`users` can be set only together with `socket`")
@@ -82,7 +82,7 @@ class BlsKeyConfig(StrictModel):
     cerberus: CerberusConfig | None = None
 
     @model_validator(mode="after")
-    def _check_key_source(self) -> "BlsKeyConfig":
+    def _check_key_source(self) -> BlsKeyConfig:
         if (self.keystore is None) == (self.cerberus is None):
             raise ValueError("use either keystore or cerberus")
         passwords = sum(source is not None for source in (self.password_file, self.password_env))
@@ -148,13 +148,13 @@ class SignerConfig(StrictModel):
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
 
     @model_validator(mode="after")
-    def _require_keys(self) -> "SignerConfig":
+    def _require_keys(self) -> SignerConfig:
         check_operator(self.operator, self.operator_key)
         check_keys(self.operator_sets, self.bls_key)
         return self
 
     @model_validator(mode="after")
-    def _require_distinct_contracts(self) -> "SignerConfig":
+    def _require_distinct_contracts(self) -> SignerConfig:
         addresses = [
             address
             for address in (self.state_machine, self.task_mailbox, self.reports)

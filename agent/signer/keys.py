@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def open_keys(config: "AgentConfig | SignerConfig", backend: Backend) -> AsyncIterator[OperatorKeys]:
+async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> AsyncIterator[OperatorKeys]:
     """Open all of the operator's keys. Connections to remote key services are closed on exit.
 
     Raises ConfigError(KEY_UNUSABLE), or SignerError if a remote key fails its test signature, so that an agent that
@@ -68,7 +68,7 @@ async def open_keys(config: "AgentConfig | SignerConfig", backend: Backend) -> A
         )
 
 
-async def operator_address(config: "AgentConfig | SignerConfig") -> Address:
+async def operator_address(config: AgentConfig | SignerConfig) -> Address:
     """Return the operator's address. Only `operator_key` is opened, which raises as `open_keys` does."""
     if config.operator_key is not None:
         return (await open_account(config.operator_key)).address

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def open_signer(config: "AgentConfig", backend: Backend) -> AsyncIterator[OperatorSigner]:
+async def open_signer(config: AgentConfig, backend: Backend) -> AsyncIterator[OperatorSigner]:
     """Open the remote signer if one is configured, and otherwise a local signer. The signer is closed on exit.
 
     Raises ConfigError and SignerError as `open_local_signer` and `RemoteSigner.open` do.
@@ -46,7 +46,7 @@ async def open_signer(config: "AgentConfig", backend: Backend) -> AsyncIterator[
 
 @asynccontextmanager
 async def open_local_signer(
-    config: "AgentConfig | SignerConfig", path: Path, backend: Backend
+    config: AgentConfig | SignerConfig, path: Path, backend: Backend
 ) -> AsyncIterator[Signer]:
     """Open the journal and the keys in this process, and lock the keys.
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 from agent.signer.port import OperatorSigner
 
@@ -18,9 +18,6 @@ BATCH_WINDOW_S = 0.01
 """Maximum time that a batch of signer calls waits for more calls to join. Calls in one batch share a journal commit,
 which saves CPU time.
 """
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 
 _SignerCall = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
@@ -53,7 +50,7 @@ class SigningQueue:
         """Mark a phase as about to call the signer, so that the next batch waits briefly for it."""
         return self._expected
 
-    async def submit(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
+    async def submit[*Ts, T](self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
         """Run a signer method in a thread and return its result. Exceptions are propagated."""
         if signer.is_remote:
             return await asyncio.to_thread(call, *arguments)

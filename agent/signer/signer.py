@@ -19,7 +19,6 @@ import threading
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import structlog
 
@@ -58,7 +57,6 @@ LOCK_STRIPES = 64
 blocks an unrelated slot.
 """
 
-Key = TypeVar("Key")
 
 log = structlog.get_logger(__name__)
 
@@ -373,7 +371,9 @@ class Signer:
         return f"Signer({self.operator})"
 
 
-def _require_key(keys: Mapping[OperatorSetId, Key], operator_set: OperatorSetId, curve: CurveType) -> Key:
+def _require_key[Key](
+    keys: Mapping[OperatorSetId, Key], operator_set: OperatorSetId, curve: CurveType
+) -> Key:
     if operator_set not in keys:
         raise SignerError(
             Reason.KEY_MISSING,

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Generic, TypeVar
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import (
@@ -29,11 +28,9 @@ SHORT_SEARCH = 30
 STATE_TIMEOUT_S = 10
 """Some endpoints word pruned state like lag, whose retries would leave the search no time."""
 
-T = TypeVar("T")
-
 
 @dataclass(slots=True)
-class LogWindow(Generic[T]):
+class LogWindow[T]:
     """The events of a sliding block range for which `decode` returns a value. A failed search keeps its progress."""
 
     emitter: Address

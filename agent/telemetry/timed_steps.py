@@ -3,15 +3,13 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, Protocol
 
 from agent.message_lanes import current_ticket
 from agent.rules.checks import Rejection
 from agent.telemetry.metrics import AgentMetrics
 from agent.telemetry.tracing import AgentSpans
 from hourglass.monitoring.tracing import NOOP_TRACER
-
-T = TypeVar("T")
 
 
 class Instrumented(Protocol):
@@ -21,12 +19,12 @@ class Instrumented(Protocol):
     spans: AgentSpans
 
 
-P = ParamSpec("P")
-S = TypeVar("S", bound=Instrumented)
-Step = Callable[Concatenate[S, P], Coroutine[Any, Any, T]]
+type Step[S: Instrumented, **P, T] = Callable[Concatenate[S, P], Coroutine[Any, Any, T]]
 
 
-def timed_step(name: str, is_code: bool = False) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
+def timed_step[S: Instrumented, **P, T](
+    name: str, is_code: bool = False
+) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
     """Return a decorator that records a method's duration and outcome under the given step name.
 
     If `is_code`, the step runs the author's code, and its duration is added to the ticket.

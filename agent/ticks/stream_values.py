@@ -8,7 +8,7 @@ produced, and earlier values need not be stored.
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -43,7 +43,6 @@ WeightedObservation = tuple[bytes, StakeWeight]
 MAX_TREES = 256
 """Maximum number of reduced ticks whose values the agent keeps for aggregators."""
 
-R = TypeVar("R", Observation, Attestation)
 log = structlog.get_logger(__name__)
 
 
@@ -213,7 +212,7 @@ class KeyedTicks:
             slot, hide_paths(redact_for_publication(explanation))[:MAX_DETAIL_CHARACTERS]
         )
 
-    def attach_dropped(self, response: R) -> R:
+    def attach_dropped[R: (Observation, Attestation)](self, response: R) -> R:
         """Return the response with the explanation of its dropped items, if it has any."""
         dropped = self._dropped.get(response.slot.observation_slot) if self._dropped else None
         return response if dropped is None else replace(response, dropped=dropped)

@@ -13,7 +13,7 @@ slashing protection, which prevents equivocation (signing two results for one sl
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Generic, NamedTuple, Protocol, TypeVar, overload
+from typing import NamedTuple, Protocol, overload
 
 from agent.rules.checks import (
     AggregatorMessage,
@@ -91,7 +91,6 @@ NOT_CERTIFIED = Rejection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signa
 Message = AggregatorMessage | AnyReportRequest
 AnyReportSnapshot = ReportSnapshot | HandoverSnapshot
 AnySnapshot = ChainSnapshot | AnyReportSnapshot
-E = TypeVar("E", bound=AnySnapshot)
 KnownTicks = Callable[[TickScope], Mapping[Tick, CertifiedTick]]
 """A function that returns the tick certificates that the agent has already verified for a phase attempt."""
 
@@ -168,7 +167,7 @@ class PipelineIO(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class SigningPermit(Generic[E]):
+class SigningPermit[E: AnySnapshot]:
     """Permission to sign in one slot, returned by `verify` for a valid message.
 
     Only `agent.verification` can create the unsigned values that the signer accepts.
@@ -223,7 +222,7 @@ class SigningPermit(Generic[E]):
         earliest = self.snapshot.schedule.earliest_signing_time(tick)
         return await self._signing.defer(replace(check, conflicts_from=earliest)) is None
 
-    def after_condition(self, met_at: int) -> "SigningPermit[E]":
+    def after_condition(self, met_at: int) -> SigningPermit[E]:
         """Date the result from `ConditionMet.dated_at`, if nothing could be signed before it."""
         assert self._attestation is not None, "the message does not call for a result"
         assert isinstance(self.snapshot, ChainSnapshot)

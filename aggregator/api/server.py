@@ -138,7 +138,7 @@ def _parse_approval(body: str) -> tuple[PhaseIndex, bytes]:
                 return PhaseIndex(phase), bytes.fromhex(approval.removeprefix("0x"))
             case _:
                 pass
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     raise web.HTTPBadRequest(
         text='Invalid request body: expected {"phase": <phase index>, "approval": <hex-encoded signature>}.'

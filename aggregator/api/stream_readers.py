@@ -72,7 +72,7 @@ class StreamReaders:
         for address in self.history.add(key, value, chain_id):
             self._enqueue(*self._waiting.pop(address, ()))
 
-    def _enqueue(self, *turns: "asyncio.Future[None]") -> None:
+    def _enqueue(self, *turns: asyncio.Future[None]) -> None:
         self._queue.update(dict.fromkeys(turns))
         if self._queue and not self._is_granting:
             self._is_granting = True

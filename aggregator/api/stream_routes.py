@@ -107,7 +107,7 @@ class StreamRoutes:
             await response.prepare(request)
             await response.write(f"{greeting}\n".encode())
             await self._send_events(response, address, keys, time)
-        except (ConnectionError, TimeoutError, web.HTTPBadRequest):
+        except ConnectionError, TimeoutError, web.HTTPBadRequest:
             # The client left or stalled, or the stream turned out to have no keys, which its next request is told.
             if request.transport is not None:
                 request.transport.abort()

@@ -185,7 +185,7 @@ class PublishRequest:
 class PublishStreamValue:
     """Publish a newly certified stream value to the stream's subscribers."""
 
-    decision: "Decision"
+    decision: Decision
     tree: KeyedTree | None = None
     """The values behind the certified root, if the stream is keyed."""
 

@@ -120,7 +120,7 @@ class StreamMonitor:
         self._operators = {member.address: _Attendance(self.opened_at) for member in members}
 
     @classmethod
-    def for_session(cls, session: PhaseSession, now: float) -> "StreamMonitor | None":
+    def for_session(cls, session: PhaseSession, now: float) -> StreamMonitor | None:
         """Return a monitor, or None unless the session runs a stream."""
         terms = session.terms
         ticks = session.tick_tracker

@@ -60,7 +60,7 @@ class ConsoleAccess:
     token: bytes | None = None
 
     @classmethod
-    def read(cls, file: Path | None) -> "ConsoleAccess":
+    def read(cls, file: Path | None) -> ConsoleAccess:
         """Load the token from `file`. Raises ConfigError(KEY_UNUSABLE) if the file has no usable token."""
         if file is None:
             return cls()

@@ -30,7 +30,7 @@ class Search:
     page: int = 1
 
     @classmethod
-    def parse(cls, params: Mapping[str, str]) -> "Search":
+    def parse(cls, params: Mapping[str, str]) -> Search:
         """Parse URL query parameters, ignoring invalid values."""
         page = params.get("page", "1")
         number = int(page) if page.isascii() and page.isdigit() and len(page) < 9 else 1

@@ -86,7 +86,7 @@ def precompile_templates(extra: Iterable[Path] = ()) -> None:
 
 
 @cache
-def load_template(template: str | Path) -> "Template":
+def load_template(template: str | Path) -> Template:
     """Load one of the console's templates by name, or an extension's by path."""
     if isinstance(template, str):
         return _jinja_environment().get_template(template)
@@ -109,7 +109,7 @@ def _replace_invisible(value: Any) -> Any:
 
 
 @cache
-def _jinja_environment() -> "Environment":
+def _jinja_environment() -> Environment:
     from jinja2 import Environment, PackageLoader, StrictUndefined
 
     environment = Environment(

@@ -247,9 +247,11 @@ def _stake_curve(counted: WeightedResponses, since: Mapping[Address, float]) -> 
     ]
     begins = [since[operators[0]] for operators in together]
     stakes = map(counted.stake, together)
-    behind = accumulate(stakes, lambda total, added: tuple(map(add, total, added)), initial=counted.stake(()))
+    behind = accumulate(
+        stakes, lambda total, added: tuple(map(add, total, added, strict=False)), initial=counted.stake(())
+    )
     shares = list(map(counted.min_stake_share, behind))
-    return tuple(map(StakeStep, begins, [*begins[1:], 1.0], shares, shares[1:]))
+    return tuple(map(StakeStep, begins, [*begins[1:], 1.0], shares, shares[1:], strict=False))
 
 
 def _operator_row(

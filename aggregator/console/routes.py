@@ -68,14 +68,14 @@ class Console:
         self._loading_lock = asyncio.Lock()
         self._pages: Pages | None = None
 
-    async def _get_pages(self) -> "Pages":
+    async def _get_pages(self) -> Pages:
         """Return the pages. The first call loads them in a thread, so that the node keeps working meanwhile."""
         async with self._loading_lock:
             if self._pages is None:
                 self._pages = await asyncio.to_thread(self._load_pages)
             return self._pages
 
-    def _load_pages(self) -> "Pages":
+    def _load_pages(self) -> Pages:
         from aggregator.console.pages import Pages
 
         pages = Pages(self._data, self._names, self._extension_pages, self._sections)

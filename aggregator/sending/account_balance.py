@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeVar
 
 from prometheus_client.metrics_core import Metric as Family
 
@@ -21,8 +20,6 @@ from hourglass.common.amounts import GWEI_DECIMALS, WEI_PER_ETHER, format_gwei, 
 from hourglass.errors import ChainError
 from hourglass.monitoring.readiness import CHECK_TIMEOUT_S
 from hourglass.reasons import Reason
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -70,7 +67,7 @@ class AccountBalance:
                 f"The aggregator's account {me} is not on the state machine's aggregator allowlist.",
             )
 
-    async def _read_or_none(self, read: Awaitable[T]) -> T | None:
+    async def _read_or_none[T](self, read: Awaitable[T]) -> T | None:
         """Await a chain read and return the result, or None on failure.
 
         A timeout or an endpoint for the wrong chain also counts as a failure. A separate readiness check reports these

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -12,12 +11,9 @@ MAX_CACHED = 16_384
 MAX_IN_FLIGHT = 256
 """Maximum reads in flight, so that requests do not pile up at an unresponsive endpoint."""
 
-Key = TypeVar("Key")
-Value = TypeVar("Value")
-
 
 @dataclass(slots=True)
-class ChainCache(Generic[Key, Value]):
+class ChainCache[Key, Value]:
     """A bounded read-through cache for one kind of chain data. Concurrent reads of a key are coalesced."""
 
     read: Callable[[Key], Awaitable[Value | None]]

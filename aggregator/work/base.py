@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import heapify, heappop, heappush
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 import structlog
 
@@ -45,11 +45,8 @@ class WorkItem(Protocol):
     progress: RetryState
 
 
-D = TypeVar("D", bound=WorkItem)
-
-
 @dataclass(eq=False, kw_only=True)
-class Work(ABC, Generic[D]):
+class Work[D: WorkItem](ABC):
     """Base class for a job type. Subclasses list pending items in `due` and process them in `do`.
 
     Override the event methods to follow the chain (see `aggregator/event_dispatcher.py`).

@@ -96,7 +96,7 @@ def _format_parameters(arguments: ast.arguments) -> Iterator[str]:
         yield "*" + _format_parameter(arguments.vararg)
     elif arguments.kwonlyargs:
         yield "*"
-    yield from map(_format_parameter, arguments.kwonlyargs, arguments.kw_defaults)
+    yield from map(_format_parameter, arguments.kwonlyargs, arguments.kw_defaults, strict=True)
     if arguments.kwarg:
         yield "**" + _format_parameter(arguments.kwarg)
 

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
 from types import ModuleType
-from typing import TypeVar
 
 from agent import duty
 from aggregator import session_driver as driver
@@ -24,7 +23,6 @@ from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.streams import tick_clock
 from messages import fields, wire
 
-S = TypeVar("S", PhaseStatus, ExecutionStatus)
 LIMITS: tuple[tuple[ModuleType, str, str], ...] = (
     (validation, "MAX_NAME_BYTES", "Workflow or phase name, in bytes (minimum 1)"),
     (limits, "MAX_PHASES", "Phases per workflow (minimum 1)"),
@@ -169,7 +167,7 @@ def _format_flag(flag: bool) -> str:
     return "yes" if flag else "–"
 
 
-def _state_diagram(steps: Mapping[S, frozenset[S]], first: S) -> list[str]:
+def _state_diagram[S: (PhaseStatus, ExecutionStatus)](steps: Mapping[S, frozenset[S]], first: S) -> list[str]:
     ends: list[S] = [before for before, after in steps.items() if not after]
     return [
         "```mermaid",

@@ -88,7 +88,8 @@ def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[
     if urls := config.aggregator_urls.values():
         settings["aggregators"] = list(dict.fromkeys([*(before.get("aggregators") or ()), *urls]))
     if config.bus:
-        bus = settings["bus"] = {"url": config.bus.url} | (before.get("bus") or {})
+        bus: dict[str, Any] = {"url": config.bus.url} | (before.get("bus") or {})
+        settings["bus"] = bus
         # The bus's certificate authority may come into being after the first run.
         if (authority := config.bus.authority_file) and bus["url"] == config.bus.url:
             bus["tls"] = {"ca_file": str(authority.absolute())} | (bus.get("tls") or {})

@@ -85,7 +85,7 @@ class LogCache:
     _has_notified: bool = False
 
     @classmethod
-    def of_user(cls, notify: Callable[[str], None]) -> "LogCache":
+    def of_user(cls, notify: Callable[[str], None]) -> LogCache:
         """Return the cache that all of this user's commands share."""
         return cls(cache_folder() / "logs", notify)
 
@@ -93,7 +93,7 @@ class LogCache:
         """Return a stored search. The caller must check that its last block is still on the chain."""
         try:
             return SEARCH.validate_json(self._path(chain, emitter, topics).read_bytes())
-        except (OSError, ValidationError):
+        except OSError, ValidationError:
             return None
 
     def save(self, chain: EvmChain, emitter: Address | None, topics: Topics, search: Search) -> None:

@@ -34,7 +34,7 @@ class LateRoot:
     is_expired: bool = False
     """True if none of the AVS's tables can be valid, because no table is later than the root."""
 
-    def under_limits(self, lifetimes_s: Collection[int]) -> "LateRoot":
+    def under_limits(self, lifetimes_s: Collection[int]) -> LateRoot:
         """Set `is_expired` from each operator set's limit on a table's age, where 0 means no limit."""
         return replace(self, is_expired=all(0 < lifetime_s < self.age_s for lifetime_s in lifetimes_s))
 

@@ -38,7 +38,7 @@ class G1Point:
         return self.x.to_bytes(COORDINATE_BYTES, "big") + self.y.to_bytes(COORDINATE_BYTES, "big")
 
     @classmethod
-    def from_bytes(cls, data: bytes) -> "G1Point":
+    def from_bytes(cls, data: bytes) -> G1Point:
         """Parse an untrusted point. Raises PointError for a wrong length or any condition that `check` rejects."""
         if len(data) != G1_BYTES:
             raise PointError(f"A G1 point must have {G1_BYTES} bytes, got {len(data)}.")
@@ -46,7 +46,7 @@ class G1Point:
             int.from_bytes(data[:COORDINATE_BYTES], "big"), int.from_bytes(data[COORDINATE_BYTES:], "big")
         ).check()
 
-    def check(self) -> "G1Point":
+    def check(self) -> G1Point:
         """Validate the point and return it. Raises PointError if it is out of range, off the curve or the identity.
 
         G1 has cofactor 1, so no subgroup check is needed.
@@ -61,7 +61,7 @@ class G1Point:
             raise PointError("The point is not on the curve.")
         return self
 
-    def __neg__(self) -> "G1Point":
+    def __neg__(self) -> G1Point:
         return G1Point(self.x, -self.y % FIELD_MODULUS)
 
 
@@ -89,7 +89,7 @@ class G2Point:
         return b"".join(word.to_bytes(COORDINATE_BYTES, "big") for word in self.words)
 
     @classmethod
-    def from_bytes(cls, data: bytes, backend: "Backend") -> "G2Point":
+    def from_bytes(cls, data: bytes, backend: Backend) -> G2Point:
         """Parse an untrusted point. Raises PointError for a wrong length or any condition that `check` rejects."""
         if len(data) != G2_BYTES:
             raise PointError(f"A G2 point must have {G2_BYTES} bytes, got {len(data)}.")
@@ -99,7 +99,7 @@ class G2Point:
         ]
         return cls(*words).check(backend)
 
-    def check(self, backend: "Backend") -> "G2Point":
+    def check(self, backend: Backend) -> G2Point:
         """Validate the point and return it. Raises PointError if it is the identity or lies outside the subgroup of
         order r.
         """
@@ -122,7 +122,7 @@ class G2Point:
         cubed = _multiply_fp2((9, 1), _multiply_fp2(x, _multiply_fp2(x, x)))
         return left == ((cubed[0] + CURVE_B) % FIELD_MODULUS, cubed[1])
 
-    def __neg__(self) -> "G2Point":
+    def __neg__(self) -> G2Point:
         return G2Point(
             self.x_imaginary, self.x_real, -self.y_imaginary % FIELD_MODULUS, -self.y_real % FIELD_MODULUS
         )

@@ -3,7 +3,7 @@
 import ctypes
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.bls.curve import (
     COORDINATE_BYTES,
@@ -49,8 +49,6 @@ BUFFER_BYTES = {
     "result": GT_STRUCT,
     "scratch": GT_STRUCT,
 }
-
-Item = TypeVar("Item")
 
 
 def _group_imports(group: int) -> str:
@@ -172,7 +170,7 @@ class WasmLibrary:
         self._idle.append(instance)
         return result
 
-    def _instantiate(self) -> "_Instance":
+    def _instantiate(self) -> _Instance:
         return _Instance(self._engine, self._mcl, self._operations)
 
 
@@ -273,11 +271,11 @@ class MclWasmBackend:
         return _unpack_elements(product[:GT_STRUCT]) == GT_ONE
 
 
-def _batches(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+def _batches[Item](items: Sequence[Item]) -> Iterator[Sequence[Item]]:
     return (items[start : start + MAX_OPERANDS] for start in range(0, len(items), MAX_OPERANDS))
 
 
-def _batches_with_scalars(
+def _batches_with_scalars[Item](
     points: Sequence[Item], scalars: Sequence[int]
 ) -> Iterator[tuple[Sequence[Item], bytes]]:
     if len(points) != len(scalars):

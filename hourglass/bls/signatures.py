@@ -56,7 +56,7 @@ class SecretKey:
         self._scalar = scalar
 
     @classmethod
-    def from_entropy(cls, entropy: bytes) -> "SecretKey":
+    def from_entropy(cls, entropy: bytes) -> SecretKey:
         """Derive a key from 48 bytes of entropy supplied by the caller."""
         if len(entropy) != ENTROPY_BYTES:
             raise ConfigError(Reason.KEY_UNUSABLE, f"A key needs {ENTROPY_BYTES} bytes of entropy.")

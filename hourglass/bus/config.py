@@ -26,7 +26,7 @@ class BusTlsConfig(StrictModel):
     """
 
     @model_validator(mode="after")
-    def _check_certificate_and_key(self) -> "BusTlsConfig":
+    def _check_certificate_and_key(self) -> BusTlsConfig:
         if (self.client_certificate_file is None) != (self.client_key_file is None):
             raise ValueError("set both client_certificate_file and client_key_file, or neither")
         return self
@@ -68,7 +68,7 @@ class BusConfig(StrictModel):
         return url
 
     @model_validator(mode="after")
-    def _check_single_auth_method(self) -> "BusConfig":
+    def _check_single_auth_method(self) -> BusConfig:
         if self.nkey_seed_file is not None and self.credentials_file is not None:
             raise ValueError("set either nkey_seed_file or credentials_file, not both")
         return self

@@ -107,5 +107,5 @@ def has_full_marker(stream: Mapping[str, Any]) -> bool:
     try:
         marked_at = datetime.fromisoformat(stream["config"]["metadata"][FULL_MARKER_KEY])
         return (datetime.fromisoformat(stream["ts"]) - marked_at).total_seconds() < FULL_MARKER_TTL_S
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return False

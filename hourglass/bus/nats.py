@@ -111,7 +111,7 @@ class NatsBus(NatsConnection):
 
     @classmethod
     @asynccontextmanager
-    async def connect(cls, config: BusConfig) -> AsyncIterator["NatsBus"]:
+    async def connect(cls, config: BusConfig) -> AsyncIterator[NatsBus]:
         """Open a connection, and close it when the context exits.
 
         Raises BusError with BUS_UNREACHABLE if no server responds in time. Raises immediately with BUS_DENIED if the
@@ -426,7 +426,7 @@ def _to_state(consumer: ConsumerInfo) -> ConsumerState:
 
 async def _read_messages(
     pulls: PullSubscription, left: int
-) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata], None]:
+) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata]]:
     """Yield up to `left` messages from an ephemeral consumer.
 
     Raises a nats-py error if a message is lost. The server does not resend messages to this consumer, so the result

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from random import shuffle
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import unquote
 
 import nats.errors
@@ -95,7 +95,7 @@ def parse_status(headers: bytes) -> tuple[str, str]:
 class NatsDelivery:
     """A message of a JetStream consumer."""
 
-    client: "NodeClient"
+    client: NodeClient
     subject: str
     data: bytes
     reply: bytes
@@ -164,7 +164,6 @@ TRANSIENT_REASONS = frozenset({Reason.BUS_UNREACHABLE, Reason.BUS_FULL})
 
 Error = (nats.errors.Error, nats.js.errors.Error, asyncio.TimeoutError, OSError)
 
-T = TypeVar("T")
 
 log = Logger()
 
@@ -318,7 +317,7 @@ class NodeClient(Client):
     async def _process_headers(self, headers: bytes | None) -> dict[str, str] | None:
         try:
             return await super()._process_headers(headers)
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             return None
 
 

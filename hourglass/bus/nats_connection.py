@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import nats.js.errors
 from nats.js import JetStreamContext
@@ -39,7 +39,6 @@ intervals.
 """
 RETRY_S = 0.1
 INITIAL_ATTEMPT_TIMEOUT_S = 1.0
-T = TypeVar("T")
 
 log = Logger()
 
@@ -103,7 +102,7 @@ class NatsConnection:
             raise nats.js.errors.APIError.from_error(reply["error"])
         return reply
 
-    async def retry(
+    async def retry[T](
         self, attempt: Callable[[], Awaitable[T]], began: float | None = None, limit_s: float | None = None
     ) -> T:
         """Retry `attempt` until it succeeds or the timeout expires, recreating streams that the server has lost.

@@ -92,7 +92,7 @@ class PullSubscription:
     """Wake-up future, resolved when a message arrives while the consumer is waiting."""
 
     @classmethod
-    async def open(cls, client: NodeClient, stream: str, consumer: str) -> "PullSubscription":
+    async def open(cls, client: NodeClient, stream: str, consumer: str) -> PullSubscription:
         """Subscribe to an inbox for pull responses. Raises a nats-py error on failure."""
         pulls = cls(client, stream, consumer)
         pulls.subscription = await client.subscribe_directly(f"{client.new_inbox()}.*", pulls._on_message)

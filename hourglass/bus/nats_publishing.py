@@ -52,7 +52,7 @@ class Publisher:
     _omit_ttl_until: float = 0.0
 
     @classmethod
-    async def open(cls, client: NodeClient, refusals: RejectionTracker) -> "Publisher":
+    async def open(cls, client: NodeClient, refusals: RejectionTracker) -> Publisher:
         """Subscribe to publish acknowledgements. Raises a nats-py error on failure."""
         publisher = cls(client, refusals, client.new_inbox())
         await client.subscribe_directly(f"{publisher._inbox}.*", publisher._on_ack)

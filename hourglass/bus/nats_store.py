@@ -127,7 +127,7 @@ class NatsStore:
                 return False
             first = int((info.metadata or {}).get(FIRST_SEQUENCE, 0))
             return first == 0 or await self._message(bucket, seq=first) is not None
-        except (RefusedError, ValueError):
+        except RefusedError, ValueError:
             return False
 
     async def _read(self, bucket: Bucket, digest: bytes, max_bytes: int) -> bytes | None:
@@ -182,7 +182,7 @@ class NatsStore:
                     f"The bus serves no bucket for 0x{bucket.creator.hex()}, or the leaf server is offline."
                 )
                 raise _NoBucketError(detail) from None
-            except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+            except ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError:
                 raise _invalid("was sent in a malformed reply") from None
 
         with _explain_denial(bucket):

@@ -59,7 +59,7 @@ def public_key(seed_file: Path) -> str:
     try:
         public: bytes = nkeys.from_seed(seed.encode("ascii")).public_key
         return check_public_key(public.decode("ascii"))
-    except (nkeys.NkeysError, ValueError):
+    except nkeys.NkeysError, ValueError:
         # No `from error`: the cause may contain the seed.
         detail = f"{seed_file} does not contain a user's NKEY seed: 58 letters and digits that start with SU."
         raise unusable_key_error(detail) from None
@@ -78,14 +78,14 @@ class Credentials:
     seed: Seed
 
     @classmethod
-    def read(cls, file: Path) -> "Credentials":
+    def read(cls, file: Path) -> Credentials:
         """Parse a `.creds` file. Raises ConfigError(KEY_UNUSABLE), which never includes the file's contents."""
         credentials = CREDENTIALS.search(read_plaintext_secret(file))
         try:
             if credentials is None:
                 raise ValueError
             nkeys.from_seed(credentials[2].encode("ascii"))
-        except (nkeys.NkeysError, ValueError):
+        except nkeys.NkeysError, ValueError:
             # No `from error`: the cause may contain the seed.
             detail = f"{file} is not a complete .creds file: it needs a NATS user's JWT and NKEY seed. Create it again."
             raise unusable_key_error(detail) from None

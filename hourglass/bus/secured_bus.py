@@ -166,7 +166,7 @@ def _check_that_keys_differ(keys: Mapping[str, str]) -> None:
 
 
 def _write_server_files(
-    files: "ServerFiles", keys: Mapping[str, str], former: Mapping[str, str], members: Sequence[BusMember]
+    files: ServerFiles, keys: Mapping[str, str], former: Mapping[str, str], members: Sequence[BusMember]
 ) -> bool:
     """Write every server's files. Return True if any server must be restarted."""
     users = {}
@@ -210,7 +210,7 @@ def _build_server_user(member: BusMember, key: str) -> User:
     )
 
 
-def _write_node_files(node_folder: Path, name: str, topology: Topology, files: "ServerFiles") -> None:
+def _write_node_files(node_folder: Path, name: str, topology: Topology, files: ServerFiles) -> None:
     deployed_folder = topology.nodes_in or node_folder
     tls = {}
     if files.authority is not None:

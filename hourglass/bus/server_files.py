@@ -49,7 +49,7 @@ class ServerFiles:
     """The CA's private key, or None if absent. The key may be kept offline until a certificate needs signing."""
 
     @classmethod
-    def open(cls, folder: Path, place: Topology, now: datetime) -> "ServerFiles":
+    def open(cls, folder: Path, place: Topology, now: datetime) -> ServerFiles:
         """Load the folder's CA, or create one. Raises ConfigError if a user-supplied certificate conflicts with the
         topology.
         """

@@ -41,7 +41,7 @@ class CerberusConfig(StrictModel):
         return value
 
     @model_validator(mode="after")
-    def _check_single_transport(self) -> "CerberusConfig":
+    def _check_single_transport(self) -> CerberusConfig:
         if self.plaintext and self.ca_file is not None:
             raise ValueError("set either plaintext or ca_file, not both")
         return self

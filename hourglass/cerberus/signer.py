@@ -56,7 +56,7 @@ class CerberusSigner:
 
     @classmethod
     @contextmanager
-    def open(cls, config: CerberusConfig, backend: Backend) -> Iterator["CerberusSigner"]:
+    def open(cls, config: CerberusConfig, backend: Backend) -> Iterator[CerberusSigner]:
         """Open a signer, and close its connection when the context exits. No request is sent until the first signature.
 
         Raises ConfigError(KEY_UNUSABLE) for an invalid public key or an unreadable file.

@@ -69,7 +69,7 @@ class Certificate:
         """The indices of the operators that did not sign."""
         return frozenset(witness.operator_index for witness in self.non_signer_witnesses)
 
-    def without_stored_proofs(self, stored: Container[int]) -> "Certificate":
+    def without_stored_proofs(self, stored: Container[int]) -> Certificate:
         """Return a smaller copy of the certificate. The copy omits the proofs of non-signers that the verifier has
         stored.
         """
@@ -107,7 +107,7 @@ class Certificate:
         )
 
     @classmethod
-    def decode(cls, data: bytes) -> "Certificate":
+    def decode(cls, data: bytes) -> Certificate:
         """Decode an ABI-encoded certificate without validating its points. Raises ValueError."""
         ((timestamp, message_hash, signature, (x, y), witnesses),) = decode_leniently([CERTIFICATE_ABI], data)
         return cls(

@@ -91,7 +91,7 @@ class HashedDigest(bytes):
 
     preimage: bytes
 
-    def __new__(cls, preimage: bytes) -> "HashedDigest":
+    def __new__(cls, preimage: bytes) -> HashedDigest:
         """Create the keccak256 digest of `preimage`."""
         digest = super().__new__(cls, keccak(preimage))
         digest.preimage = preimage
@@ -441,7 +441,7 @@ def execution_id(
     return ExecutionId(hash_words(chain_id, state_machine, workflow, number, initiator, keccak(payload)))
 
 
-def phase_definition_tuple(phase: "PhaseDefinition") -> tuple[object, ...]:
+def phase_definition_tuple(phase: PhaseDefinition) -> tuple[object, ...]:
     """Return the contract's `PhaseDefinition` as an ABI tuple. `phase_options_tuple` encodes the options."""
     return (
         phase.name,
@@ -456,7 +456,7 @@ def phase_definition_tuple(phase: "PhaseDefinition") -> tuple[object, ...]:
     )
 
 
-def phase_options_tuple(options: "PhaseOptions") -> tuple[object, ...]:
+def phase_options_tuple(options: PhaseOptions) -> tuple[object, ...]:
     """The contract's `PhaseOptions`, as an ABI tuple."""
     return (
         bytes(options.avs or Address(bytes(ADDRESS_BYTES))),
@@ -468,7 +468,7 @@ def phase_options_tuple(options: "PhaseOptions") -> tuple[object, ...]:
     )
 
 
-def definition_hash(definition: "WorkflowDefinition") -> bytes:
+def definition_hash(definition: WorkflowDefinition) -> bytes:
     """Return the hash with which operators compare a registered definition with their own code.
 
     The hash is keccak256(abi.encode(name, phases)) for a definition without options or an execution timeout, and

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import Protocol
 
-from hourglass.certificate.secp256k1 import public_key_of, recovered_key, sign_recoverable
 from hourglass.common.keccak import keccak
+from hourglass.common.secp256k1 import public_key_of, recovered_key, sign_recoverable
 from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest
 
 SIGNATURE_BYTES = 65

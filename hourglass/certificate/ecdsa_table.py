@@ -102,7 +102,7 @@ class EcdsaCertificate:
         return abi_encode([ECDSA_CERTIFICATE_ABI], [fields])
 
     @classmethod
-    def decode(cls, data: bytes) -> "EcdsaCertificate":
+    def decode(cls, data: bytes) -> EcdsaCertificate:
         """Decode an ABI-encoded certificate. Raises ValueError."""
         ((timestamp, message_hash, signatures),) = decode_leniently([ECDSA_CERTIFICATE_ABI], data)
         return cls(timestamp, message_hash, signatures)

@@ -98,7 +98,7 @@ class KeyAgreement:
             yield [column[stop] - column[first] for column in sums]
 
     def _is_quorum(self, weights: Sequence[int]) -> bool:
-        return all(map(ge, weights, self.needed))
+        return all(map(ge, weights, self.needed, strict=False))
 
 
 def _first_reaching(ranked: Sequence[tuple[int, int]], needed: int) -> int:

@@ -178,7 +178,10 @@ def _reduce_within_tolerance(
         else:
             disputed.append(position)
     # Half of the reporting stake decides a median distance, and could otherwise raise it beyond the tolerance.
-    return (values, [*map(min, confidences, map(agreement.tolerance.allowed_from, values))]), disputed
+    return (
+        values,
+        [*map(min, confidences, map(agreement.tolerance.allowed_from, values), strict=False)],
+    ), disputed
 
 
 def _group_ids(lists: Sequence[KeyList]) -> list[tuple[Sequence[KeyList], Sequence[bytes]]]:
@@ -210,7 +213,7 @@ def _reduce_ids(ids: Sequence[bytes], reporters: Sequence[Report]) -> tuple[list
         return _reduce_by_stake(rows, stakes, half)
     # The stakes are so even that the median has the same rank in any order.
     values = _select_rank(rows, first)
-    return values, _select_rank([map(abs, map(sub, row, values)) for row in rows], first)
+    return values, _select_rank([map(abs, map(sub, row, values, strict=False)) for row in rows], first)
 
 
 def _select_rank(rows: Sequence[Iterable[int]], rank: int) -> list[int]:

@@ -49,7 +49,7 @@ class ObservationKey:
     authorization: bytes
 
     @classmethod
-    def derive(cls, key: BlsSigner, operator: Address, operator_set: OperatorSetId) -> "ObservationKey":
+    def derive(cls, key: BlsSigner, operator: Address, operator_set: OperatorSetId) -> ObservationKey:
         """Derive the observation key, which is the same on every call. Raises SignerError if a remote key fails.
 
         The secret is the hash of a signature that is never published, so a remote key can derive it too.

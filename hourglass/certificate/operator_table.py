@@ -7,7 +7,7 @@ words to the next power of two. A proof is the concatenation of the siblings fro
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import default_backend
@@ -42,10 +42,7 @@ class Member(Protocol):
         ...
 
 
-Row = TypeVar("Row", bound=Member)
-
-
-class Membership(Generic[Row]):
+class Membership[Row: Member]:
     """Membership and stake lookups shared by BN254 and ECDSA operator tables."""
 
     operators: tuple[Row, ...]

@@ -59,7 +59,7 @@ def format_round(round: Round) -> str:
     return f"the round {SPECULATIVE_LABEL}" if round >= FIRST_SPECULATIVE_ROUND else f"round {round}"
 
 
-def tick_of(slot: "ObservationSlot | Slot") -> Tick:
+def tick_of(slot: ObservationSlot | Slot) -> Tick:
     """Return the slot's tick number. The result is 0 if the slot represents a whole phase, even a speculative one."""
     return Tick(0) if slot.tick == SPECULATIVE_OBSERVATION_TICK else slot.tick
 
@@ -85,7 +85,7 @@ class ContractKind(StrEnum):
         return MAX_RESULT_BYTES if self is ContractKind.PHASE else MAX_TASK_BYTES
 
     @classmethod
-    def from_attempt(cls, attempt: int) -> "ContractKind":
+    def from_attempt(cls, attempt: int) -> ContractKind:
         """Infer the kind from a slot's attempt field: 0 for a task, 1 to 255 for a phase, and higher for a report."""
         if attempt > MAX_ATTEMPT_NUMBER:
             return cls.REPORT
@@ -107,15 +107,15 @@ class ObservationSlot(NamedTuple):
     kind: ContractKind = ContractKind.PHASE
 
     @property
-    def observation_slot(self) -> "ObservationSlot":
+    def observation_slot(self) -> ObservationSlot:
         """This slot itself, so that code can take a `Slot` or an `ObservationSlot`."""
         return self
 
-    def at_tick(self, tick: Tick) -> "ObservationSlot":
+    def at_tick(self, tick: Tick) -> ObservationSlot:
         """Return the slot of another tick in the same phase attempt. Tick 0 represents the whole phase."""
         return self if tick == self.tick else ObservationSlot(*self[:5], tick, self.kind)
 
-    def in_round(self, round: Round) -> "Slot":
+    def in_round(self, round: Round) -> Slot:
         """Return the signing slot for the given round."""
         return Slot(
             self.chain_id,
@@ -173,7 +173,7 @@ def is_single_result_round(slot: Slot) -> bool:
     return slot.tick != 0 or slot.round == 0 or slot.round >= FIRST_SPECULATIVE_ROUND
 
 
-def phase_slot(chain_id: ChainId, state_machine: Address, started: "PhaseStarted") -> ObservationSlot:
+def phase_slot(chain_id: ChainId, state_machine: Address, started: PhaseStarted) -> ObservationSlot:
     """The slot of a whole phase attempt."""
     return ObservationSlot(
         chain_id, state_machine, started.execution_id, started.phase_index, started.attempt, Tick(0)

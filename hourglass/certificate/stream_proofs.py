@@ -78,7 +78,7 @@ class StreamProof:
     tree: KeyedTree | None = field(default=None, compare=False, repr=False)
     """All values of a keyed stream's tick, if they are known. The encoded proof does not include them."""
 
-    def with_keys(self, ids: Iterable[bytes]) -> "StreamProof":
+    def with_keys(self, ids: Iterable[bytes]) -> StreamProof:
         """Return the proof of these keys, in the given order. Keys that the tick lacks are left out.
 
         Raises ValueError if the proof has no tree.
@@ -108,20 +108,20 @@ class StreamProof:
         return abi.encode(types, (fields, signed.definition_hash, self.keyed)[: len(types)])
 
     @classmethod
-    def decode(cls, data: bytes) -> "StreamProof":
+    def decode(cls, data: bytes) -> StreamProof:
         """Decode an ABI-encoded proof. Raises ValueError for invalid data."""
         format = FORMAT_BY_FIRST_WORD.get(data[: abi.WORD], StreamFormat.PLAIN)
         return cls._from_abi_values(format, *abi.decode(PROOF_TYPES[format], data))
 
     @classmethod
-    def decode_leniently(cls, data: bytes) -> Iterator["StreamProof"]:
+    def decode_leniently(cls, data: bytes) -> Iterator[StreamProof]:
         """Yield the proof that a feed of each format would read from the data. Feeds accept padding."""
         for format, types in PROOF_TYPES.items():
             with suppress(ValueError):
                 yield cls._from_abi_values(format, *abi.decode_leniently(types, data))
 
     @classmethod
-    def _from_abi_values(cls, format: StreamFormat, fields: tuple[Any, ...], *rest: Any) -> "StreamProof":
+    def _from_abi_values(cls, format: StreamFormat, fields: tuple[Any, ...], *rest: Any) -> StreamProof:
         version, number, initiator, attempt, tick, round, time, count, value, certificate = fields
         signed = StreamValue(time, count, value, rest[0] if rest else b"", format)
         return cls(

@@ -42,7 +42,7 @@ class Promise:
     """The account that could keep breaking the promise. None if the sender makes the call whatever it is repaid."""
     is_by_schedule: bool = False
 
-    def find_underpayment(self, receipt: "Receipt") -> int | None:
+    def find_underpayment(self, receipt: Receipt) -> int | None:
         """Return the wei that a transaction repaid if that is too little, and otherwise None."""
         paid_wei = receipt.start_paid_wei if self.is_by_schedule else receipt.credited_wei
         return None if paid_wei is None or receipt.is_repaid(AT_COST_PERCENT, paid_wei) else paid_wei
@@ -153,7 +153,7 @@ class SubmitPhaseResult(BaseCall):
     phase_index: PhaseIndex
     round: Round
     result: bytes
-    certificate: "AnyCertificate"
+    certificate: AnyCertificate
     is_contested: bool = field(default=True, compare=False, repr=False)
     """True if another aggregator may already have submitted the same result. The call is then simulated against the
     pending block. That simulation is slower, because the endpoint must execute all pending transactions.
@@ -192,7 +192,7 @@ class SubmitTaskResult(BaseCall):
     mailbox: Address
     task_hash: ExecutionId
     result: bytes
-    certificate: "AnyCertificate"
+    certificate: AnyCertificate
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,7 @@ class EvmChain(ContractCalls):
     Implements `port.Chain`, and adds methods for reading other contracts on the same chain.
     """
 
-    eigenlayer: "EigenLayerTables | None" = None
+    eigenlayer: EigenLayerTables | None = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     aggregator_urls: tuple[str, ...] = ()
     """Aggregators that may supply an operator table whose reference block the endpoint has pruned."""
@@ -122,7 +122,7 @@ class EvmChain(ContractCalls):
         monotonic: bool = False,
         votes_on_head: bool = False,
         aggregator_urls: tuple[str, ...] = (),
-    ) -> AsyncIterator["EvmChain"]:
+    ) -> AsyncIterator[EvmChain]:
         """Connect to the chain, and verify the chain ID and the state machine contract.
 
         Args:
@@ -188,7 +188,7 @@ class EvmChain(ContractCalls):
         """Raise ChainError(ENDPOINT_LAGS) if the endpoint's head block `newest` is too old."""
         await check_lag(self.rpc, newest, now, self.max_lag, self._event_reader.late)
 
-    async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
+    async def receipt(self, tx_hash: TxHash) -> Receipt | None:
         """Return a transaction's receipt, or None if the transaction is not mined yet.
 
         A receipt wakes the watchers that have not seen its block. A revert clears the cached gas estimates, so that
@@ -201,14 +201,14 @@ class EvmChain(ContractCalls):
                 self._estimates.cache.clear()
         return receipt
 
-    def for_state_machine(self, state_machine: Address) -> "EvmChain":
+    def for_state_machine(self, state_machine: Address) -> EvmChain:
         """Return a client for reading another state machine on the same chain."""
         if state_machine == self.state_machine:
             return self
         # The copy starts with empty caches, so data from the two contracts is never mixed.
         return replace(self, rpc=isolated(self.rpc), state_machine=state_machine)
 
-    def isolated(self) -> "EvmChain":
+    def isolated(self) -> EvmChain:
         """Return a client for calling an untrusted contract. Its requests do not change the endpoints' health."""
         client = replace(self, rpc=isolated(self.rpc))
         client.max_lag = self.max_lag

@@ -38,7 +38,7 @@ class HeadersConfig(StrictModel):
     """
 
     @model_validator(mode="after")
-    def _require_exactly_one_source(self) -> "HeadersConfig":
+    def _require_exactly_one_source(self) -> HeadersConfig:
         if (self.file is None) == (self.env is None):
             raise ValueError("set exactly one of `file` and `env`")
         return self
@@ -87,7 +87,7 @@ class EigenLayerConfig(StrictModel):
             raise ValueError(error.errors()[0]["msg"].removeprefix("Value error, ")) from None
         return self
 
-    def to_connection_config(self, chain_id: int, timeout_s: float) -> "ConnectionConfig | None":
+    def to_connection_config(self, chain_id: int, timeout_s: float) -> ConnectionConfig | None:
         """Return these endpoints as a `ConnectionConfig`, or None if the source chain's endpoints are to be used."""
         if self.rpc_url is None:
             return None
@@ -174,7 +174,7 @@ class ConnectionConfig(StrictModel):
         return LagLimit() if self.max_lag_s is None else LagLimit(1, self.max_lag_s)
 
     @property
-    def archive(self) -> "ConnectionConfig | None":
+    def archive(self) -> ConnectionConfig | None:
         """Further endpoints for old state. They may serve another chain, so check their chain ID."""
         return None
 

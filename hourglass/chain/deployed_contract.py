@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -10,8 +10,6 @@ from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import Contract
 from hourglass.chain.port import Block
 from hourglass.workflow.identifiers import Address, BlockNumber
-
-Logged = TypeVar("Logged")
 
 
 @dataclass(slots=True)
@@ -36,7 +34,7 @@ class DeployedContract:
         return CallContract(self.address, self.contract.encode_call(function, *arguments), value_wei)
 
 
-class FollowedContract(DeployedContract, ABC, Generic[Logged]):
+class FollowedContract[Logged](DeployedContract, ABC):
     """A contract whose events nodes follow."""
 
     @abstractmethod

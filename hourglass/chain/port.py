@@ -7,7 +7,7 @@ Failures raise `ChainError` with a reason code, and contract reverts raise `Reve
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.block import Block as Block
@@ -115,10 +115,7 @@ class ExecutionView:
     """The phases that have ended and no longer block other phases."""
 
 
-Logged = TypeVar("Logged", covariant=True)
-
-
-class EventContract(Protocol[Logged]):
+class EventContract[Logged](Protocol):
     """A contract whose events are followed, such as `Deliveries` or a `TaskMailbox`. Methods may raise ChainError."""
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Logged, ...]:
@@ -130,7 +127,7 @@ class EventContract(Protocol[Logged]):
         ...
 
 
-class EventSource(EventContract[Logged], Protocol[Logged]):
+class EventSource[Logged](EventContract[Logged], Protocol):
     """A source of blocks and events for `watch`, such as a `Chain` or a TaskMailbox."""
 
     async def head(self) -> Block:
@@ -171,14 +168,14 @@ class ChainState(Protocol):
         """Return a contract's logs in an inclusive block range, in order. A topic of None matches any value."""
         ...
 
-    async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> "list[CallOutcome | None]":
+    async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> list[CallOutcome | None]:
         """Return the outcomes of at least one leading call, as `call_at_block` would give them.
 
         None stands for a call that must be made with `call_at_block`.
         """
         ...
 
-    async def simulate_at(self, request: "Simulation", block: Block) -> "list[CallOutcome | None]":
+    async def simulate_at(self, request: Simulation, block: Block) -> list[CallOutcome | None]:
         """Make calls as `ChainSource.simulate` describes, at exactly this block. Never raises RevertedError."""
         ...
 
@@ -194,7 +191,7 @@ class ChainState(Protocol):
         """Return the value of a storage slot at exactly this block."""
         ...
 
-    async def mined_transaction(self, tx_hash: TxHash) -> "Transaction | None":
+    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
         """Return a transaction with its outcome, or None if the endpoint does not know it as mined."""
         ...
 
@@ -213,11 +210,11 @@ class Chain(ChainState, Protocol):
         ...
 
     @property
-    def head_notifier(self) -> "HeadNotifier | None":
+    def head_notifier(self) -> HeadNotifier | None:
         """The source of new-block notifications, or None if callers must poll."""
         ...
 
-    def for_state_machine(self, state_machine: Address) -> "Chain":
+    def for_state_machine(self, state_machine: Address) -> Chain:
         """Return a reader for another state machine on the same chain."""
         ...
 
@@ -334,7 +331,7 @@ class Chain(ChainState, Protocol):
 
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
-    ) -> "AnyTable":
+    ) -> AnyTable:
         """Return an operator table, verified against the certificate verifier. Raises ChainError(TABLE_*)."""
         ...
 
@@ -380,7 +377,7 @@ class Chain(ChainState, Protocol):
         """Return the account's next nonce, counting only mined transactions."""
         ...
 
-    async def fees(self) -> "FeeQuote":
+    async def fees(self) -> FeeQuote:
         """Return the base fee and priority fee for the next block."""
         ...
 
@@ -388,7 +385,7 @@ class Chain(ChainState, Protocol):
         """Return the gas cost of writing a new storage slot, or the standard cost if the endpoint cannot report it."""
         ...
 
-    async def estimate_gas(self, call: "Call", sender: Address, after_pool: bool = False) -> int:
+    async def estimate_gas(self, call: Call, sender: Address, after_pool: bool = False) -> int:
         """Estimate the gas for a call at the latest block, or after pending transactions if `after_pool` is set.
 
         With `after_pool`, the gas of a call that is not single-use also suffices before those transactions. Raises
@@ -396,7 +393,7 @@ class Chain(ChainState, Protocol):
         """
         ...
 
-    async def build_batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
+    async def build_batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
         """Build a batch from the calls that would succeed together in one transaction.
 
         If any call is contested, the calls are simulated after pending transactions. Returns None if fewer than two
@@ -404,7 +401,7 @@ class Chain(ChainState, Protocol):
         """
         ...
 
-    async def send(self, call: "Call", plan: "TransactionPlan", account: "SigningAccount") -> TxHash:
+    async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Sign and broadcast one transaction, and return its hash. The transaction may never be mined.
 
         If a remote signer fails, nothing is sent and a ChainError with the signer's reason code is raised.
@@ -415,6 +412,6 @@ class Chain(ChainState, Protocol):
         """Return a transaction's calldata, or None if the endpoint does not have the transaction."""
         ...
 
-    async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
+    async def receipt(self, tx_hash: TxHash) -> Receipt | None:
         """Return a transaction's receipt, or None if the transaction is not mined."""
         ...

@@ -45,7 +45,7 @@ class DestinationTables:
     @classmethod
     async def read(
         cls, source: EvmChain, chain: EvmChain, verifier: Address, operator_set: OperatorSetId
-    ) -> "DestinationTables | None":
+    ) -> DestinationTables | None:
         """Return None if the chain has no table of the set."""
         destination = await VerifierAtBlock.at_head(chain, verifier)
         if not (timestamp := await destination.read_latest_timestamp(operator_set)):

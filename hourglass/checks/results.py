@@ -60,7 +60,7 @@ class CheckResult:
     """The check's name."""
 
     @classmethod
-    def from_error(cls, error: HourglassError, verdict: CheckStatus, about: str = "") -> "CheckResult":
+    def from_error(cls, error: HourglassError, verdict: CheckStatus, about: str = "") -> CheckResult:
         """Create a result from an error's detail, reason code and advice."""
         return cls(verdict, error.detail or error.reason.summary, error.reason, error.advice, about)
 

@@ -6,7 +6,7 @@ import sys
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Self, overload
 
 import structlog
 
@@ -57,7 +57,6 @@ if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import AsyncWeb3, Web3Requests
     from hourglass.chain.transactions.account import SigningAccount
 
-T = TypeVar("T")
 NOT_CONNECTED_MESSAGE = "The client is not connected: use it in `async with`."
 
 
@@ -108,9 +107,9 @@ class Client(ReleaseMethods, ServiceMethods):
 
     def __init__(
         self,
-        rpc: "str | AsyncWeb3[Any]",
+        rpc: str | AsyncWeb3[Any],
         state_machine: str,
-        account: "SigningAccount | LocalAccount | str | bytes | None" = None,
+        account: SigningAccount | LocalAccount | str | bytes | None = None,
         *,
         confirmations: int = 0,
         poll_interval_s: float = 1.0,
@@ -150,7 +149,7 @@ class Client(ReleaseMethods, ServiceMethods):
     def from_network(
         cls,
         file: str | os.PathLike[str],
-        account: "SigningAccount | LocalAccount | str | bytes | None" = None,
+        account: SigningAccount | LocalAccount | str | bytes | None = None,
         *,
         confirmations: int = 0,
         on_progress: Callable[[str], None] | None = None,
@@ -238,7 +237,7 @@ class Client(ReleaseMethods, ServiceMethods):
         await self._stack.aclose()
 
     @property
-    def w3(self) -> "AsyncWeb3[Any]":
+    def w3(self) -> AsyncWeb3[Any]:
         """The underlying `AsyncWeb3`, for other calls on the same chain. Raises ConfigError if not connected."""
         if self._network is not None:
             raise invalid_config_error("A client from a network file has no `w3`: create an `AsyncWeb3`.")
@@ -399,7 +398,7 @@ class Client(ReleaseMethods, ServiceMethods):
             raise unknown_name_error(f"{execution_id!r} is not an execution's id.")
         return Execution(ExecutionId(raw), workflow, self._connection)
 
-    async def results(
+    async def results[T](
         self,
         workflow: Workflow,
         phase: Phase[T],
@@ -408,7 +407,7 @@ class Client(ReleaseMethods, ServiceMethods):
         from_start: bool = False,
         until_now: bool = False,
         creator: str | None = None,
-    ) -> AsyncGenerator[Result[T], None]:
+    ) -> AsyncGenerator[Result[T]]:
         """Yield each new result of a phase, across all executions of the workflow.
 
         The iterator yields no duplicates, and keeps retrying while the RPC endpoint is down.
@@ -462,10 +461,10 @@ class Client(ReleaseMethods, ServiceMethods):
         chain: int | None = None,
         version: int | None = None,
         max_age: float | None = None,
-    ) -> AsyncGenerator[Streamed[dict[str, int]], None]: ...
+    ) -> AsyncGenerator[Streamed[dict[str, int]]]: ...
 
     @overload
-    def stream(
+    def stream[T](
         self,
         workflow: Workflow,
         phase: Phase[Latest[T]] | Phase[Found[T]],
@@ -475,7 +474,7 @@ class Client(ReleaseMethods, ServiceMethods):
         chain: int | None = None,
         version: int | None = None,
         max_age: float | None = None,
-    ) -> AsyncGenerator[Streamed[T], None]: ...
+    ) -> AsyncGenerator[Streamed[T]]: ...
 
     async def stream(
         self,
@@ -488,7 +487,7 @@ class Client(ReleaseMethods, ServiceMethods):
         chain: int | None = None,
         version: int | None = None,
         max_age: float | None = None,
-    ) -> AsyncGenerator[Streamed[Any], None]:
+    ) -> AsyncGenerator[Streamed[Any]]:
         """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
 
         Aggregators are not trusted: the client verifies that a stake quorum signed each value. One honest, reachable
@@ -652,7 +651,7 @@ class Client(ReleaseMethods, ServiceMethods):
     def _settings(self) -> NetworkConfig:
         return self._network or network_of(self._connection.chain, self._deliveries, self._reports)
 
-    def _create_sender(self, chain: EvmChain, account: "SigningAccount") -> ReportingSender:
+    def _create_sender(self, chain: EvmChain, account: SigningAccount) -> ReportingSender:
         if self._network is not None:
             return ReportingSender.for_network(chain, self._network, account, self._progress)
         spending = SpendingLimits(max_fee_gwei=self._max_fee_gwei)

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Trigger
@@ -24,7 +24,6 @@ from hourglass.workflow.handler.context import NoResultError
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.release import with_release
 
-T = TypeVar("T")
 UNKNOWN_EXECUTION_GRACE_S = 30.0
 """Seconds to wait for an execution that the RPC endpoint does not know yet.
 
@@ -56,7 +55,7 @@ class Execution:
     def __str__(self) -> str:
         return f"0x{self.id.hex()}"
 
-    async def result(self, phase: Phase[T], timeout_s: float | None = None) -> T:
+    async def result[T](self, phase: Phase[T], timeout_s: float | None = None) -> T:
         """Wait for a phase's certified result.
 
         Args:
@@ -132,7 +131,9 @@ class Execution:
 
     # ── Waiting ───────────────────────────────────────────────────────────────────────────────────────
 
-    async def _poll_with_timeout(self, read: Callable[[], Awaitable[T | None]], timeout_s: float | None) -> T:
+    async def _poll_with_timeout[T](
+        self, read: Callable[[], Awaitable[T | None]], timeout_s: float | None
+    ) -> T:
         try:
             async with asyncio.timeout(timeout_s) as limit:
                 return await self._connection.poll_until(read)

@@ -213,14 +213,14 @@ def _switch_options(
     skip_policies: bool,
     trigger_sources: Sequence[str] | None,
     max_fee: str | None,
-) -> "SwitchOptions":
+) -> SwitchOptions:
     from hourglass.operations.releases.switching import SwitchOptions
 
     sources = None if trigger_sources is None else tuple(map(Address.parse, trigger_sources))
     return SwitchOptions(wait and not is_for_safe(), timeout_s, force, sources, max_fee, skip_policies)
 
 
-def _finish(switch: "Switch", options: "SwitchOptions", progress: Progress) -> Rollout:
+def _finish(switch: Switch, options: SwitchOptions, progress: Progress) -> Rollout:
     """Return a switch's outcome, or raise an error in the cases in which the commands exit with one."""
     digest = f"0x{switch.digest.hex()}"
     remaining = switch.remaining_steps()

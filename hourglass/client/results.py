@@ -7,7 +7,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from hourglass.chain.block_time import SETTLED_SPAN, measure_block_time_s
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
@@ -26,7 +26,6 @@ from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted
 from hourglass.workflow.identifiers import SETTLED_DEPTH, Address, BlockNumber, ExecutionId, PhaseIndex
 
-T = TypeVar("T")
 MAX_STATE_MISMATCHES = 30
 """How many times the contract state may contradict an event before the client raises an error. A few mismatches are
 normal if the RPC endpoint lags.
@@ -129,7 +128,7 @@ class Cursor:
 
 
 @dataclass(frozen=True, slots=True)
-class Result(Generic[T]):
+class Result[T]:
     """A phase's certified result in one execution, as yielded by `Client.results`.
 
     Attributes:
@@ -178,14 +177,14 @@ async def _confirmed_head_and_reorg_depth(connection: Connection) -> tuple[Block
     return head.number, SETTLED_SPAN.to_blocks(await measure_block_time_s(connection.confirmed_chain, head))
 
 
-async def follow_results(
+async def follow_results[T](
     connection: Connection,
     workflow: Workflow,
     phase: Phase[T],
     cursor: Cursor,
     creator: Address | None = None,
     until_now: bool = False,
-) -> AsyncGenerator[Result[T], None]:
+) -> AsyncGenerator[Result[T]]:
     """Yield each confirmed result after `cursor`, indefinitely or, with `until_now`, up to the head block.
 
     Raises ConfigError(INVALID_CONFIG) if the cursor is beyond the head block.

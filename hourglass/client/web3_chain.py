@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 
 async def open_web3_chain(
     stack: AsyncExitStack,
-    rpc: "str | AsyncWeb3[Any]",
+    rpc: str | AsyncWeb3[Any],
     state_machine: Address,
     timeout_s: float,
     aggregator_urls: tuple[str, ...],
-) -> "tuple[EvmChain, Web3Requests]":
+) -> tuple[EvmChain, Web3Requests]:
     """Open a connection that `stack` closes. Raises ChainError, or ConfigError if web3.py is not installed."""
     require_web3("The client")
     from hourglass.chain.endpoints.web3_provider import open_web3, subscribe_new_heads
@@ -64,7 +64,7 @@ async def _connect_chain(
     return chain
 
 
-def resolve_account(given: Any, requests: "Web3Requests | None") -> SigningAccount | None:
+def resolve_account(given: Any, requests: Web3Requests | None) -> SigningAccount | None:
     """Convert the client's `account` argument to a signing account, or return None if there is no account.
 
     Raises ConfigError(KEY_UNUSABLE) for an invalid value. The message never includes the key.
@@ -84,7 +84,7 @@ def resolve_account(given: Any, requests: "Web3Requests | None") -> SigningAccou
             return Web3Account(Address(raw), requests)
         if len(raw) == WORD_BYTES:
             return Account(address_of(raw), raw)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         pass
     raise unusable_key_error(
         "`account` must be a private key (32 bytes), an account object, or an address that web3.py signs for."

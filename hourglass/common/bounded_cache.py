@@ -2,14 +2,10 @@
 
 from collections import OrderedDict
 from collections.abc import Iterator, KeysView, MutableMapping
-from typing import TypeVar, overload
-
-K = TypeVar("K")
-V = TypeVar("V")
-D = TypeVar("D")
+from typing import overload
 
 
-class BoundedCache(MutableMapping[K, V]):
+class BoundedCache[K, V](MutableMapping[K, V]):
     """A mapping that evicts its oldest entry when an insertion exceeds `limit`.
 
     Iteration runs from the oldest entry to the newest. Reading or overwriting an entry does not change its position. To
@@ -32,7 +28,7 @@ class BoundedCache(MutableMapping[K, V]):
     @overload
     def get(self, key: K, default: V, /) -> V: ...
     @overload
-    def get(self, key: K, default: D, /) -> V | D: ...
+    def get[D](self, key: K, default: D, /) -> V | D: ...
     def get(self, key: K, default: object = None, /) -> object:
         """Return the key's value, or the default. The inherited method raises and catches KeyError for each miss."""
         return self._entries.get(key, default)

@@ -34,7 +34,7 @@ class Anvil(DevelopmentChain):
         genesis_timestamp: int | None = None,
         ipc: Path | None = None,
         extra_arguments: tuple[str, ...] = (),
-    ) -> AsyncIterator["Anvil"]:
+    ) -> AsyncIterator[Anvil]:
         """Start anvil on the given port, or on any free port, and stop anvil when the context exits.
 
         Each transaction is mined immediately. `block_time` additionally mines a block at that interval in seconds. HTTP

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from hourglass.workflow.authoring.workflow import Workflow
 
 
-def required_stake_of(workflows: Iterable["Workflow"], project: "ProjectConfig") -> int:
+def required_stake_of(workflows: Iterable[Workflow], project: ProjectConfig) -> int:
     """Return the greatest stake that a phase, a policy or a feed requires of an operator set."""
     stakes = [phase.settings.required_stake for workflow in workflows for phase in workflow.phases]
     stakes += [policy.min_stake or 0 for policy in project.policies.values()]

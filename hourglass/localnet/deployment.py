@@ -180,7 +180,7 @@ async def deploy_local(
 
 
 def _publish_tables(
-    script: "DeploymentScript",
+    script: DeploymentScript,
     table: Address,
     registrations: Sequence[OperatorRegistration],
     max_staleness_s: int,
@@ -206,7 +206,7 @@ def _publish_tables(
 
 
 def _publish_ecdsa_tables(
-    script: "DeploymentScript",
+    script: DeploymentScript,
     table: Address,
     registrations: Sequence[OperatorRegistration],
     max_staleness_s: int,
@@ -228,7 +228,7 @@ def local_operator_set_id(reference: OperatorSetRef, avs: Address = LOCAL_AVS) -
 
 
 def _register_operator(
-    script: "DeploymentScript",
+    script: DeploymentScript,
     table: Address,
     operator: Address,
     key: SecretKey,
@@ -324,7 +324,7 @@ class DeploymentScript:
         self.max_gas_limit = max(self.max_gas_limit, gas)
 
     @classmethod
-    async def for_account(cls, chain: DevelopmentChain, admin: Account) -> "DeploymentScript":
+    async def for_account(cls, chain: DevelopmentChain, admin: Account) -> DeploymentScript:
         """Create an empty script that starts at the account's next nonce."""
         nonce = await chain.request("eth_getTransactionCount", str(admin.address), "latest")
         return cls(chain, admin, int(nonce, 16), await read_storage_prices(chain.rpc))

@@ -43,7 +43,7 @@ class DevelopmentChain:
 
     @classmethod
     @asynccontextmanager
-    async def connect(cls, rpc_url: str) -> AsyncIterator["DevelopmentChain"]:
+    async def connect(cls, rpc_url: str) -> AsyncIterator[DevelopmentChain]:
         """Connect to a running or starting anvil, and create a funded admin account.
 
         Raises ChainError if the endpoint does not respond in time or is not anvil.
@@ -79,7 +79,7 @@ class DevelopmentChain:
         """Return a block's timestamp. That of the `pending` block is the chain's current time."""
         return int((await self.request("eth_getBlockByNumber", tag, False))["timestamp"], 16)
 
-    async def copy_from(self, source: "DevelopmentChain") -> None:
+    async def copy_from(self, source: DevelopmentChain) -> None:
         """Load another chain's blocks and state, and continue from its current time."""
         await self.request("anvil_loadState", await source.request("anvil_dumpState"))
         # anvil keeps its own clock, so the next block could be older than its parent.

@@ -29,7 +29,7 @@ class ForkServerClient:
     request_socket: socket.socket
 
     @classmethod
-    def start(cls) -> "ForkServerClient":
+    def start(cls) -> ForkServerClient:
         """Start the server."""
         client_socket, server_socket = socket.socketpair()
         try:
@@ -95,7 +95,7 @@ class ForkedNode:
     _ended: asyncio.Event = field(default_factory=asyncio.Event)
 
     @classmethod
-    async def start(cls, launch: NodeLaunch, log: BinaryIO) -> "ForkedNode":
+    async def start(cls, launch: NodeLaunch, log: BinaryIO) -> ForkedNode:
         """Fork a node that writes its standard error to `log`. Raises OSError on failure."""
         output, output_write_fd = os.pipe()
         end, exit_write_fd = os.pipe()

@@ -45,7 +45,7 @@ async def serve_full_node(archive: RpcConnection, table_registry: str) -> AsyncI
             return web.json_response(
                 await asyncio.gather(*map(reply, body)) if isinstance(body, list) else await reply(body)
             )
-        except (LookupError, TypeError, ValueError, AttributeError):
+        except LookupError, TypeError, ValueError, AttributeError:
             raise web.HTTPBadRequest(text="Expected a JSON-RPC request.") from None
         except ChainError as error:
             raise web.HTTPBadGateway(text=error.detail) from error

@@ -85,7 +85,7 @@ class NatsServer:
     @asynccontextmanager
     async def start(
         cls, folder: Path, port: int | None = None, *, secured: bool = False, limits: str = "", more: str = ""
-    ) -> AsyncIterator["NatsServer"]:
+    ) -> AsyncIterator[NatsServer]:
         """Start a server on the given port or any free port, with its files in `folder`. Stop the server on exit."""
         server = cls(folder, port or await free_port(), secured, limits, more)
         try:

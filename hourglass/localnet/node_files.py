@@ -31,7 +31,7 @@ class NodeFolder:
     node_path: Path
 
     @classmethod
-    def make(cls, parent: Path, name: str, found_in: Path | None = None) -> "NodeFolder":
+    def make(cls, parent: Path, name: str, found_in: Path | None = None) -> NodeFolder:
         """Create a node's folder. `found_in` is the path as the node sees it, and defaults to the created folder."""
         folder = parent / name
         folder.mkdir(exist_ok=True)
@@ -63,7 +63,7 @@ class OperatorSecrets:
     @classmethod
     def generate(
         cls, stakes: Mapping[OperatorSetRef, int], ecdsa_sets: Sequence[OperatorSetRef] = ()
-    ) -> "OperatorSecrets":
+    ) -> OperatorSecrets:
         """Generate random keys for the operator sets in `stakes`."""
         bls = {
             operator_set: SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))

@@ -59,7 +59,7 @@ class OwnTableContracts:
     @classmethod
     async def deploy(
         cls, chain: DevelopmentChain, curves: Mapping[OperatorSetId, Curve]
-    ) -> "OwnTableContracts":
+    ) -> OwnTableContracts:
         """Deploy the contracts, create the operator sets, and fund the verifiers."""
         admin = chain.accounts[0]
         script = await DeploymentScript.for_account(chain, admin)

@@ -19,7 +19,7 @@ OUTPUT_TAIL_CHARS = 1_000
 
 @asynccontextmanager
 async def supervise(
-    chains: "Sequence[Anvil]", bus: "NatsServer", nodes: "Sequence[NodeProcess]", warn: Callable[[str], None]
+    chains: Sequence[Anvil], bus: NatsServer, nodes: Sequence[NodeProcess], warn: Callable[[str], None]
 ) -> AsyncIterator[None]:
     """Cancel the block and raise ChainError(LOCAL_SERVER_EXITED) when a chain or the bus exits.
 
@@ -38,7 +38,7 @@ async def supervise(
 
 
 async def _watch(
-    chains: "Sequence[Anvil]", bus: "NatsServer", nodes: "Sequence[NodeProcess]", warn: Callable[[str], None]
+    chains: Sequence[Anvil], bus: NatsServer, nodes: Sequence[NodeProcess], warn: Callable[[str], None]
 ) -> None:
     reported = set[str]()
     while True:
@@ -50,7 +50,7 @@ async def _watch(
         await asyncio.sleep(POLL_S)
 
 
-def _require_servers(chains: "Sequence[Anvil]", bus: "NatsServer") -> None:
+def _require_servers(chains: Sequence[Anvil], bus: NatsServer) -> None:
     for anvil in chains:
         if anvil.exit_code is not None:
             raise _exit_error(f"anvil (chain {anvil.chain_id})", anvil.exit_code, anvil.last_output)

@@ -5,7 +5,6 @@ import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 INTERVAL_S = 0.05
 """Seconds between two measurements of the event loop's lag. A measured lag can be too low by up to this amount."""
@@ -59,8 +58,6 @@ class EventLoopLag:
             self.record(max(0.0, now - due), now)
 
 
-T = TypeVar("T")
-
 MIN_SLICE_S = 0.002
 """Minimum seconds that a long computation runs between two pauses. Each pause has an overhead of about 0.05 ms."""
 
@@ -81,7 +78,7 @@ class LoopThrottle:
             await asyncio.sleep(elapsed_s)
             self._slice_start = time.thread_time()
 
-    async def collect(self, items: Iterable[T]) -> list[T]:
+    async def collect[T](self, items: Iterable[T]) -> list[T]:
         """Collect a lazily computed iterable into a list, yielding to other tasks between items."""
         results = []
         for item in items:

@@ -144,7 +144,7 @@ class CommonMetrics:
     lag: Metric
 
     @classmethod
-    def for_node(cls, node: str) -> "CommonMetrics":
+    def for_node(cls, node: str) -> CommonMetrics:
         """Define the common metrics for a node type. `node` is "agent" or "aggregator"."""
         name = f"hourglass_{node}"
         gauge = MetricType.GAUGE

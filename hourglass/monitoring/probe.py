@@ -48,7 +48,7 @@ def examine_node(url: str) -> tuple[str | None, list[str]]:
 def _format_warnings(body: bytes) -> list[str]:
     try:
         return [f"{warning['reason']}: {warning['says']}" for warning in json.loads(body)["warnings"]]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return []
 
 
@@ -56,7 +56,7 @@ def _format_failing_checks(body: bytes) -> str:
     try:
         checks = json.loads(body)["checks"]
         return "\n".join(f"{name}: {check['says']}" for name, check in checks.items() if not check["passes"])
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return ""
 
 

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.bus.permissions import Access
 from hourglass.bus.port import Bus
@@ -33,11 +33,9 @@ RECENT_BLOCK_S = 90.0
 an alert reports the head's age, and above that of the block that a tick read a minute ago.
 """
 
-T = TypeVar("T")
-
 
 @dataclass(slots=True)
-class CachedResult(Generic[T]):
+class CachedResult[T]:
     """Caches the result of an expensive coroutine function for a short time."""
 
     compute: Callable[[], Awaitable[T]]

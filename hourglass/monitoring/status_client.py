@@ -23,7 +23,7 @@ def fetch_names(url: str, execution_id: ExecutionId, token: str) -> object:
     request = build_request(f"{url}/executions/0x{execution_id.hex()}", token)
     try:
         return json.loads(fetch(request, NAMES_TIMEOUT_S, NAMES_TIMEOUT_S))["names"]
-    except (OSError, ValueError, RecursionError, LookupError, TypeError):
+    except OSError, ValueError, RecursionError, LookupError, TypeError:
         return None
 
 
@@ -82,6 +82,6 @@ def _get_json(url: str, token: str, any_status: bool = False, *, is_slow: bool =
     try:
         request = build_request(url, token)
         response = json.loads(fetch(request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status, is_slow=is_slow))
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return {}  # no valid response
     return response if isinstance(response, dict) else {}

@@ -34,12 +34,12 @@ class SpanContext:
     span_id: int
 
     @classmethod
-    def new(cls, execution: ExecutionId) -> "SpanContext":
+    def new(cls, execution: ExecutionId) -> SpanContext:
         """Create the context of a new span in the execution's trace."""
         return cls(trace_id_of(execution), new_span_id())
 
     @classmethod
-    def from_traceparent(cls, traceparent: str | None, execution: ExecutionId) -> "SpanContext | None":
+    def from_traceparent(cls, traceparent: str | None, execution: ExecutionId) -> SpanContext | None:
         """Parse a peer's `traceparent`. Return None if it is missing, invalid or belongs to another trace."""
         parsed = TRACEPARENT.fullmatch(traceparent or "")
         if parsed is None:
@@ -85,7 +85,7 @@ class Span:
     reason: Reason | None = None
     """The reason code if the operation failed."""
 
-    def child(self, name: str) -> "Span":
+    def child(self, name: str) -> Span:
         """Start a child span with the same attributes."""
         context = SpanContext(self.context.trace_id, new_span_id())
         return Span(name, context, self.context, self.attributes)

@@ -20,7 +20,7 @@ def parse_duration_option(text: object, option: str) -> int:
         raise invalid_config_error(f"{option} {text!r}: {error}.") from None
 
 
-def resolve_phase(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
+def resolve_phase(definition: WorkflowDefinition, text: str) -> PhaseIndex:
     """Find a phase by name or number. Raises ConfigError(UNKNOWN_NAME), which lists the phases."""
     names = [phase.name for phase in definition.phases]
     if text in names:
@@ -31,7 +31,7 @@ def resolve_phase(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
     raise unknown_name_error(f"{definition.name!r} has no phase {text!r}; it has {listed}.")
 
 
-def select_stream_phase(definition: "WorkflowDefinition", phase_name: str | None) -> PhaseIndex:
+def select_stream_phase(definition: WorkflowDefinition, phase_name: str | None) -> PhaseIndex:
     """Return the index of the stream phase with this name. A stream is a phase with `keep="latest"`.
 
     The name may be omitted if the workflow has exactly one stream. Raises ConfigError if no stream matches, or if the

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.advice import RpcWrapper
@@ -19,7 +19,6 @@ from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import unusable_key_error
 
-T = TypeVar("T")
 MAX_BACKOFF_S = 5.0
 """The longest delay between retries while the RPC endpoint is down, in seconds. A longer poll interval overrides it."""
 TRANSIENT_REASONS = RETRYABLE_RPC_REASONS | {Reason.ENDPOINT_REFUSED}
@@ -69,7 +68,7 @@ class Connection:
             raise unusable_key_error("This client is read-only: pass an `account` to send transactions.")
         return self.sender
 
-    async def poll_until(self, read: Callable[[], Awaitable[T | None]]) -> T:
+    async def poll_until[T](self, read: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `read` until it returns a value other than None, retrying transient RPC errors with backoff."""
         backoff = Backoff(2 * self.poll_interval_s, max(MAX_BACKOFF_S, self.poll_interval_s))
         while True:

@@ -50,17 +50,17 @@ class NetworkConfig(StrictModel):
         return tuple(value.rstrip("/") for value in values)
 
     @model_validator(mode="after")
-    def _validate_destination_chains(self) -> "NetworkConfig":
+    def _validate_destination_chains(self) -> NetworkConfig:
         check_destination_chains(self.chain, self.chains)
         return self
 
-    def connect(self) -> "AbstractAsyncContextManager[EvmChain]":
+    def connect(self) -> AbstractAsyncContextManager[EvmChain]:
         """Connect to the source chain with monotonic reads, and with the aggregators as sources of tables."""
         from hourglass.chain.client import EvmChain
 
         return EvmChain.connect(self.chain, monotonic=True, aggregator_urls=self.aggregators)
 
-    def for_destination(self, config: OtherChainConfig) -> "NetworkConfig":
+    def for_destination(self, config: OtherChainConfig) -> NetworkConfig:
         """Return these settings with a destination chain in place of the source chain."""
         chain = config.to_chain_config()
         if "budget_ether_per_day" not in config.model_fields_set:
@@ -70,7 +70,7 @@ class NetworkConfig(StrictModel):
 
 
 def network_of(
-    chain: "EvmChain", deliveries: Address | None = None, reports: Address | None = None
+    chain: EvmChain, deliveries: Address | None = None, reports: Address | None = None
 ) -> NetworkConfig:
     """Return the settings of a network of which only an open chain client and these contracts are known."""
     config = ChainConfig(

@@ -78,7 +78,7 @@ class Payer:
         """The callbacks that receive the operation's progress."""
         return self.sender.progress
 
-    def on_destination(self, chain: EvmChain, config: OtherChainConfig) -> "Payer":
+    def on_destination(self, chain: EvmChain, config: OtherChainConfig) -> Payer:
         """Return the same account on a destination chain, with that chain's transaction limits."""
         network = self.network.for_destination(config)
         sender = self.sender.for_network(chain, network, self.sender.account, self.progress)

@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from typing import TypeVar
 
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.client import EvmChain
@@ -11,7 +10,6 @@ from hourglass.common.terminal_text import Line, WarningLine
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 
-T = TypeVar("T")
 AskConsent = Callable[[str], None]
 """Receives a question before an operation sends anything that is hard to undo. It raises an exception to decline."""
 
@@ -71,7 +69,7 @@ class Progress:
         """Return a context manager that encloses calls of which a second run repeats none."""
         return nullcontext()
 
-    async def during(self, label: str, work: Awaitable[T]) -> T:
+    async def during[T](self, label: str, work: Awaitable[T]) -> T:
         """Await `work` as a step."""
         with self.step(label):
             return await work

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
@@ -39,7 +39,6 @@ from hourglass.workflow.streams.series import decode_continuous_metadata, keyed_
 if TYPE_CHECKING:
     from aiohttp import ClientResponse, ClientSession
 
-T = TypeVar("T")
 RECONNECT_DELAY_S = 1.0
 """Seconds to wait before reconnecting to an aggregator that disconnected or has no value yet."""
 READ_TIMEOUT_S = 45.0
@@ -77,7 +76,7 @@ log = Logger()
 
 
 @dataclass(frozen=True, slots=True)
-class Streamed(Generic[T]):
+class Streamed[T]:
     """One verified value of a stream, as yielded by `Client.stream`.
 
     A stake quorum signed the value together with its timestamp.
@@ -253,7 +252,7 @@ class _LatestValue:
                 self.proof = proof
                 self.updated.set()
 
-    def on_reader_done(self, reader: "asyncio.Task[None]") -> None:
+    def on_reader_done(self, reader: asyncio.Task[None]) -> None:
         """Record a reader task's exception and wake the consumer, which re-raises it."""
         if not reader.cancelled() and reader.exception() is not None:
             self.failure = reader.exception()
@@ -300,7 +299,7 @@ async def verified_proofs(
     keys: Mapping[bytes, str] | None = None,
     chain: int | None = None,
     max_age: float | None = None,
-) -> AsyncGenerator[StreamProof, None]:
+) -> AsyncGenerator[StreamProof]:
     """Yield the verified proof of each new value, indefinitely. A slow consumer skips to the latest value.
 
     All aggregators are read concurrently, so one that withholds values has no effect. With `follow`, the stream of the
@@ -362,15 +361,15 @@ class _Readers:
     """The tasks that read one stream: one for each aggregator and workflow version."""
 
     connection: Connection
-    session: "ClientSession"
+    session: ClientSession
     phase_name: str
     payload: bytes
     latest: _LatestValue
     keys: Mapping[bytes, str] | None = None
     chain_id: int | None = None
     max_age_s: float | None = None
-    _tasks: set["asyncio.Task[None]"] = field(default_factory=set)
-    _by_version: dict[int, list["asyncio.Task[None]"]] = field(default_factory=dict)
+    _tasks: set[asyncio.Task[None]] = field(default_factory=set)
+    _by_version: dict[int, list[asyncio.Task[None]]] = field(default_factory=dict)
     _held: dict[object, StreamProof] = field(default_factory=dict)
     """The verified proofs that are waiting for missing keys, at most one for each task."""
     _stated: dict[int, int | None] = field(default_factory=dict)
@@ -386,7 +385,7 @@ class _Readers:
                 "Adapt the program that uses the values, and start it again."
             )
 
-    def start(self, work: Coroutine[None, None, None]) -> "asyncio.Task[None]":
+    def start(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         """Start a background task. `close` stops the task. If the task fails, its exception is raised to the stream's
         reader.
         """
@@ -500,7 +499,7 @@ class _Readers:
             del self._held[task]
 
 
-async def _explain_status(response: "ClientResponse") -> str:
+async def _explain_status(response: ClientResponse) -> str:
     if HTTPStatus.MULTIPLE_CHOICES <= response.status < HTTPStatus.BAD_REQUEST:
         return (
             "The aggregator answered with a redirect, which is refused. List its final URL in `aggregators`."

@@ -199,7 +199,7 @@ def resolve_module_name(path: Path) -> tuple[str, str]:
     try:
         nodes = ast.walk(ast.parse(path.read_bytes()))
         levels = max((node.level for node in nodes if isinstance(node, ast.ImportFrom)), default=0)
-    except (SyntaxError, ValueError):  # the import itself will report the error
+    except SyntaxError, ValueError:  # the import itself will report the error
         levels = 0
     folder = path.parent
     names = [path.stem]
@@ -229,7 +229,7 @@ def _unused_module_name(stem: str) -> str:
     """
     try:
         taken = importlib.util.find_spec(stem) is not None
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         taken = True
     return f"{stem.replace('.', '_')}_of_the_author" if taken else stem
 

@@ -94,7 +94,7 @@ class PhaseAttempt:
             return None
         return tick_schedule_of(self.phase.metadata, self.started_at, self.deadline)
 
-    def at_tick(self, tick: Tick, status: PhaseStatus) -> "PhaseAttempt":
+    def at_tick(self, tick: Tick, status: PhaseStatus) -> PhaseAttempt:
         """Return one tick of this attempt as a separate `PhaseAttempt`."""
         schedule = self.schedule
         assert schedule is not None, "the phase has ticks"

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.events import (
@@ -31,9 +31,6 @@ class HasEvent(Protocol):
         ...
 
 
-E = TypeVar("E", bound=HasEvent)
-
-
 @dataclass(frozen=True, slots=True)
 class PhaseInputs:
     """The inputs from which operators compute a phase's result."""
@@ -47,7 +44,7 @@ class PhaseInputs:
 
 
 @dataclass(frozen=True, slots=True)
-class AttemptEvents(Generic[E]):
+class AttemptEvents[E: HasEvent]:
     """The events that started and ended one phase attempt."""
 
     started: PhaseStarted
@@ -85,7 +82,7 @@ class AttemptEvents(Generic[E]):
         )
 
 
-def reconstruct_attempts(events: Iterable[E]) -> list[AttemptEvents[E]]:
+def reconstruct_attempts[E: HasEvent](events: Iterable[E]) -> list[AttemptEvents[E]]:
     """Rebuild the phase attempts from contract events. Raises IllegalTransitionError.
 
     Ended attempts come first, in the order in which they ended. Open attempts follow.

@@ -168,7 +168,7 @@ class BusMessages:
             if isinstance(message, Refusal) and message.frames
         ]
 
-    def for_attempt(self, attempt: PhaseAttempt) -> "BusMessages":
+    def for_attempt(self, attempt: PhaseAttempt) -> BusMessages:
         """Return only the messages for `attempt`, which is either the whole phase attempt or one of its ticks."""
         messages = {
             message: at for message, at in self.messages.items() if tick_of(message.slot) == attempt.slot.tick

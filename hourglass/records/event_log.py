@@ -79,7 +79,7 @@ class EventLog:
         return self._validate_events(head)
 
     async def read_latest(
-        self, is_enough: Callable[["EventLog"], Awaitable[bool]], since: BlockNumber = BlockNumber(0)
+        self, is_enough: Callable[[EventLog], Awaitable[bool]], since: BlockNumber = BlockNumber(0)
     ) -> BlockNumber:
         """Read events backwards from the head block, until `is_enough` returns True or block `since` is reached.
 
@@ -228,7 +228,7 @@ class EventLog:
                 states[event.execution_id] = apply_event(states.get(event.execution_id), event)
         return states
 
-    def for_executions(self, execution_ids: Collection[ExecutionId]) -> "EventLog":
+    def for_executions(self, execution_ids: Collection[ExecutionId]) -> EventLog:
         """Return a new log that contains only the events of the given executions."""
         selected = frozenset(execution_ids)
         selected_events = [
@@ -267,7 +267,7 @@ class EventLog:
             isinstance(event, WorkflowRegistered) and event.workflow_id == workflow_id for event in events
         )
 
-    def attempts(self) -> "list[AttemptEvents[LoggedEvent]]":
+    def attempts(self) -> list[AttemptEvents[LoggedEvent]]:
         """Return every phase attempt, ordered by the block in which it started."""
         from hourglass.records.attempt_events import reconstruct_attempts
 

@@ -110,7 +110,7 @@ class Names:
                         contracts.setdefault(Address.parse(address), name if isinstance(name, str) else "")
         return replace(cls.of(declarations, contracts), booleans=booleans)
 
-    def extended_by(self, other: "Names") -> Self:
+    def extended_by(self, other: Names) -> Self:
         """Return these names, and those of `other` for whatever has none here."""
         return type(self)(
             {**other.functions, **self.functions},

@@ -126,11 +126,11 @@ def parse_line(text: str, node: str) -> LogLine | None:
     try:
         record = json.loads(text)
         at = datetime.fromisoformat(record["timestamp"]).timestamp()
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return None
     try:
         execution_id = ExecutionId(bytes.fromhex(record["execution"].removeprefix("0x")))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         execution_id = None
     phase = record.get("phase")
     return LogLine(

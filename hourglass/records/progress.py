@@ -3,10 +3,9 @@
 Ticks and refusals are off-chain. The report is unsigned, so it can mislead a reader but never causes a transaction.
 """
 
-from typing import Annotated, NotRequired
+from typing import Annotated, NotRequired, TypedDict
 
 from pydantic import Field, TypeAdapter, ValidationError
-from typing import TypedDict
 
 MAX_PROGRESS_EXECUTIONS = 16
 """The most executions that one request may name."""

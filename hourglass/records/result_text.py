@@ -141,7 +141,7 @@ def truncate(text: str, max_chars: int) -> str:
     return text if len(text) <= max_chars else text[:max_chars] + "…"
 
 
-def common_prefix_length(first: AnyStr, second: AnyStr) -> int:
+def common_prefix_length[AnyStr: (bytes, str)](first: AnyStr, second: AnyStr) -> int:
     """Return the length of the common prefix. Uses binary search, because results may be long."""
     low = 0
     high = min(len(first), len(second))

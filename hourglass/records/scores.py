@@ -36,7 +36,7 @@ class Tier(Enum):
     """Maximum 95th percentile of latency, in basis points of the phase timeout."""
     fewest_phases: int
 
-    def __new__(cls, code: str, title: str, share: int, p95: int, phases: int) -> "Tier":
+    def __new__(cls, code: str, title: str, share: int, p95: int, phases: int) -> Tier:
         """Create a tier from its code, display title and criteria."""
         tier = object.__new__(cls)
         tier._value_ = code

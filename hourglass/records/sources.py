@@ -119,7 +119,7 @@ class Sources:
         self,
         verdict: Verdict,
         snapshots: list[dict[str, Any]],
-        on_bus: "tuple[BusMessages, AgentStreamPositions] | None",
+        on_bus: tuple[BusMessages, AgentStreamPositions] | None,
     ) -> Verdict:
         """Return the verdict on a CONTINUOUS attempt, with the verdicts on its ticks and a stream's health."""
         attempt = verdict.attempt
@@ -161,7 +161,7 @@ class Sources:
 
     # ── The bus ───────────────────────────────────────────────────────────────────────────────────────
 
-    async def _read_bus(self, attempt: PhaseAttempt) -> "tuple[BusMessages, AgentStreamPositions] | None":
+    async def _read_bus(self, attempt: PhaseAttempt) -> tuple[BusMessages, AgentStreamPositions] | None:
         """Read the attempt's messages from the bus. Return None if the bus cannot be read."""
         if self.bus is None:
             return None
@@ -180,7 +180,7 @@ class Sources:
         self,
         attempt: PhaseAttempt,
         from_aggregators: OperatorResponses,
-        on_bus: "tuple[BusMessages, AgentStreamPositions] | None",
+        on_bus: tuple[BusMessages, AgentStreamPositions] | None,
     ) -> OperatorResponses:
         """Return the responses and problems that the bus shows for an attempt or tick, including why operators were
         silent.

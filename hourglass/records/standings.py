@@ -39,7 +39,7 @@ class ParticipationOutcome(Enum):
     counts: bool
     meaning: str
 
-    def __new__(cls, code: str, counts: bool, meaning: str) -> "ParticipationOutcome":
+    def __new__(cls, code: str, counts: bool, meaning: str) -> ParticipationOutcome:
         """Create an outcome from its code, whether it affects the score, and its description."""
         standing = object.__new__(cls)
         standing._value_ = code

@@ -4,9 +4,7 @@
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Literal, NamedTuple, NotRequired
-
-from typing import TypedDict
+from typing import Any, Literal, NamedTuple, NotRequired, TypedDict
 
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

@@ -110,7 +110,7 @@ class Verdict:
     stake_signed: StakeWeight
     stake_total: StakeWeight
     stake_short: StakeWeight
-    ticks: tuple["Verdict", ...] = ()
+    ticks: tuple[Verdict, ...] = ()
     """For a CONTINUOUS attempt, the verdict on each tick whose state is known, in order."""
     stream: StreamHealth | None = None
     """The health of a running stream, if an aggregator reports it."""

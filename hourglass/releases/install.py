@@ -13,7 +13,6 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
-from typing import TypeVar
 
 from packaging.markers import Marker
 
@@ -34,8 +33,6 @@ from hourglass.releases.wheel_index import (
 )
 from hourglass.releases.wheels import WheelExtractor
 from hourglass.runtime.work_budget import Work
-
-T = TypeVar("T")
 
 THIS_PLATFORM = f"Python {sysconfig.get_python_version()} on {sysconfig.get_platform()}"
 
@@ -122,7 +119,7 @@ def _for_this_interpreter(dependencies: Sequence[Dependency]) -> list[Dependency
         try:
             if dependency.marker and not applies(dependency.marker):
                 continue
-        except (ValueError, KeyError, RecursionError):
+        except ValueError, KeyError, RecursionError:
             raise ReleaseError(Reason.MANIFEST_INVALID, f"The marker of {dependency} is invalid.") from None
         earlier = needed.setdefault(dependency.name, dependency)
         if earlier.version != dependency.version:
@@ -178,7 +175,7 @@ class _Installation:
         """Write the installed files to disk."""
         await self.in_thread(lambda: self.staging.flush(self._checkpoint))
 
-    async def in_thread(self, work: Callable[[], T]) -> T:
+    async def in_thread[T](self, work: Callable[[], T]) -> T:
         """Run a blocking function in a thread.
 
         On cancellation, stop the function and wait for the thread. The thread could otherwise write files after the

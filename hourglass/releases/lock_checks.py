@@ -107,7 +107,7 @@ def check_platforms(lock: Lock, python: str) -> Iterator[str]:
 def _is_resolved_for(lock: Lock, platform: OperatorPlatform) -> bool:
     try:
         return not lock.environments or any(map(platform.needs, lock.environments))
-    except (ValueError, KeyError, RecursionError):
+    except ValueError, KeyError, RecursionError:
         raise ReleaseError(
             Reason.REQUIREMENTS_NOT_LOCKED,
             f"{lock.file} lists the environments {quoted(list(lock.environments))}, which are not all valid markers. "

@@ -128,7 +128,7 @@ def _dependency(line: str) -> Dependency:
         dependency = Dependency(name, version, sha256s, pin["marker"] or "")
         if dependency.marker:
             Marker(dependency.marker)
-    except (InvalidVersion, InvalidMarker, RecursionError):
+    except InvalidVersion, InvalidMarker, RecursionError:
         raise _not_locked(f"{quoted(requirement)} has an invalid version or environment marker.") from None
     return dependency
 

@@ -135,7 +135,7 @@ class Manifest:
         """The rules by which agents load the code. An earlier format keeps the faults of the release that built it."""
         return self.rules if self.format == THIRD_FORMAT else Rules.AS_PUBLISHED
 
-    def with_rules(self, rules: Rules, is_corrected: bool = False) -> "Manifest":
+    def with_rules(self, rules: Rules, is_corrected: bool = False) -> Manifest:
         """Return the manifest with these rules, and the format that they need.
 
         `is_corrected` is True for code that release 0.9.0 would run differently, whose agents must reject it.
@@ -162,7 +162,7 @@ class Manifest:
         return json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()
 
     @classmethod
-    def decode(cls, data: bytes) -> "Manifest":
+    def decode(cls, data: bytes) -> Manifest:
         """Parse an untrusted manifest. Raises ReleaseError if the bytes are not valid, canonical JSON as written by
         `encode`.
         """
@@ -191,7 +191,7 @@ class Manifest:
                 chains=tuple(fields.get("chains", ())),
                 rules=_decode_rules(fields.get("rules", Rules.UNSTATED)),
             )
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             raise _invalid("It is not a JSON object with the documented fields.") from None
         if manifest.encode() != data:
             raise _invalid("It has unknown fields, or is not canonical JSON.")

@@ -103,7 +103,7 @@ def _parse(source: bytes, file: str, python: str | None, uses: SourceUses) -> as
         return ast.parse(source, feature_version=None if python is None else (3, int(python.split(".")[1])))
     except SyntaxError as error:
         uses.syntax_errors.append(Use(error.msg, file, error.lineno or 1))
-    except (ValueError, RecursionError, MemoryError):
+    except ValueError, RecursionError, MemoryError:
         pass  # loading the file reports the cause
     return None
 

@@ -124,7 +124,7 @@ def _list_declarations(
         try:
             with executed_files.emptied():
                 declared = load_declarations(folder, specs, files)
-        except (ConfigError, DefinitionError):
+        except ConfigError, DefinitionError:
             return  # No earlier version could have published it.
         finally:
             pin_rules(None)

@@ -52,7 +52,7 @@ class WheelSource(Protocol):
     async def files(self, dependency: Dependency) -> list[IndexFile]:
         """List candidates for the dependency. The list may include files of other packages and versions."""
 
-    def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
+    def read(self, file: IndexFile) -> AsyncGenerator[bytes]:
         """Yield the file's content in chunks."""
 
 
@@ -104,7 +104,7 @@ class WheelFolder:
             raise ReleaseError(Reason.INDEX_UNREACHABLE, f"The folder of wheels: {error.strerror}.") from None
         return [IndexFile(name, str(self._folder / name)) for name in names]
 
-    async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
+    async def read(self, file: IndexFile) -> AsyncGenerator[bytes]:
         """Yield the file's content in chunks."""
         with Path(file.location).open("rb") as stream:  # noqa: ASYNC230 - only the reads take time
             while chunk := await self._work.run(stream.read, CHUNK_BYTES):
@@ -138,7 +138,7 @@ class SimpleIndex:
             parse = _json_files if response.content_type == SIMPLE_JSON else _html_files
             return await self._work.run(lambda: parse(page.decode(errors="replace"), response.url))
 
-    async def read(self, file: IndexFile) -> AsyncGenerator[bytes, None]:
+    async def read(self, file: IndexFile) -> AsyncGenerator[bytes]:
         """Yield the file's content in chunks. Raises ReleaseError."""
         async with self._get(file.location, "*/*") as response:
             while chunk := await response.read():

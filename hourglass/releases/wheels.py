@@ -79,7 +79,7 @@ class WheelExtractor:
                 while chunk := source.read(MIB):
                     self._checkpoint()
                     output.write(chunk)
-        except (FileExistsError, NotADirectoryError, IsADirectoryError):
+        except FileExistsError, NotADirectoryError, IsADirectoryError:
             raise _invalid(f"{quoted(entry.filename)} uses one path as both a file and a folder.") from None
 
 

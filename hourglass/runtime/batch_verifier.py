@@ -9,7 +9,6 @@ import secrets
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Generic, TypeVar
 
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import COEFFICIENT_BYTES
@@ -36,12 +35,9 @@ from hourglass.workflow.identifiers import Address, MessageHash
 MAX_BATCH_SIZE = 32
 """The maximum number of certificates per batch, which bounds the latency of the first certificate."""
 
-T = TypeVar("T")
-R = TypeVar("R")
-
 
 @dataclass(slots=True)
-class _Queue(Generic[T, R]):
+class _Queue[T, R]:
     """A queue of certificates waiting for the next batch verification."""
 
     check: Callable[[Sequence[T], Backend, bytes], Sequence[R] | None]

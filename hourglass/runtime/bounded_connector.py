@@ -45,7 +45,7 @@ class BoundedConnector(aiohttp.TCPConnector):
         """Raise NoTunnelError where aiohttp reports a proxy's failure as if the server had received the request."""
         try:
             return await super().connect(req, *arguments, **options)
-        except (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, TimeoutError):
+        except aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, TimeoutError:
             raise
         except aiohttp.ClientError:
             if req.proxy is None:

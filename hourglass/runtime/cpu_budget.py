@@ -9,10 +9,8 @@ import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from functools import cached_property
-from typing import TypeVar
 
-T = TypeVar("T")
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """A generator that does CPU work in short steps. It yields wherever it may be paused, and returns the result."""
 
 DEFAULT_SHARE = 0.2
@@ -76,7 +74,7 @@ class CpuBudget:
             self.measured_s += used_s
             self._repaid_at = max(self._repaid_at, now) + used_s / self._share
 
-    async def run(self, steps: Steps[T]) -> T:
+    async def run[T](self, steps: Steps[T]) -> T:
         """Run the steps within the budget and return their result. Cancellation ends the work."""
         while True:
             await self.turn()

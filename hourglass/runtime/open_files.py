@@ -14,6 +14,6 @@ def raise_open_file_limit(needed: int = NODE_FILES) -> int:
         return allowed
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
-    except (OSError, ValueError):  # macOS reports no hard limit, but can enforce kern.maxfilesperproc
+    except OSError, ValueError:  # macOS reports no hard limit, but can enforce kern.maxfilesperproc
         return soft
     return allowed

@@ -29,7 +29,7 @@ class _Group:
     """The write end of the pipe. Closing this descriptor kills the group."""
 
     @classmethod
-    def start(cls) -> "_Group":
+    def start(cls) -> _Group:
         read, write_fd = os.pipe()
         try:
             actions = [(os.POSIX_SPAWN_DUP2, read, 0)]

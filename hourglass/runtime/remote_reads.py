@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import astuple, dataclass, field
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.definition import MAX_CONSUMER_GAS
@@ -41,20 +41,18 @@ MAX_OPEN_SINGLE_CALLS = 32
 """The agent limits a process's open messages, and an endpoint that cannot batch leaves every call to be made alone."""
 Response = dict[str, Any]
 ChainReadTransport = Callable[[list[Any]], Awaitable[Response]]
-K = TypeVar("K")
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class _Group(Generic[K, T]):
+class _Group[K, T]:
     requests: list[K] = field(default_factory=list)
     has_begun: bool = False
     waiters: int = 0
-    task: "asyncio.Task[Sequence[T]]" = field(init=False)
+    task: asyncio.Task[Sequence[T]] = field(init=False)
 
 
 @dataclass(slots=True)
-class RequestQueue(Generic[K, T]):
+class RequestQueue[K, T]:
     """Passes up to `max_size` concurrent requests to `send`, which returns one response for each."""
 
     send: Callable[[list[K]], Awaitable[Sequence[T]]]
@@ -96,7 +94,7 @@ class RemoteChainSource:
     )
     _openings: dict[int, RequestQueue[None, ChainReader]] = field(default_factory=dict)
     _chains: dict[int, ChainReader] = field(default_factory=dict)
-    _earlier: dict[int, "RemoteChainSource"] = field(default_factory=dict)
+    _earlier: dict[int, RemoteChainSource] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._calls = RequestQueue(self._call_group, MAX_GROUP_CALLS)
@@ -114,7 +112,7 @@ class RemoteChainSource:
         block, time = await other._request()
         return [self._chains.setdefault(chain_id, ChainReader(block, time, other))] * len(callers)
 
-    async def at(self, block: BlockNumber) -> "RemoteChainSource":
+    async def at(self, block: BlockNumber) -> RemoteChainSource:
         """Return the source of an earlier block of this chain."""
         earlier = RemoteChainSource(self.send_request, self.chain_prefix, ("at", block))
         return self._earlier.setdefault(block, earlier)

@@ -6,9 +6,7 @@ Nearly all futures complete in time, and a timer per future would double the cos
 import asyncio
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 @dataclass(slots=True)
@@ -19,7 +17,7 @@ class SharedTimeouts:
     _next_check_at: float = inf
     """When the timer next fires. This is never later than the earliest deadline."""
 
-    async def wait(self, future: asyncio.Future[T], limit_s: float) -> T:
+    async def wait[T](self, future: asyncio.Future[T], limit_s: float) -> T:
         """Wait for the future and return its result. Raises TimeoutError after `limit_s` seconds."""
         self._deadlines[future] = deadline = asyncio.get_running_loop().time() + limit_s
         if deadline < self._next_check_at:

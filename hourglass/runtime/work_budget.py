@@ -5,11 +5,9 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Executor
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.runtime.token_bucket import TokenBucket
-
-T = TypeVar("T")
 
 BYTES_PER_S = 512 * 1024
 BURST_BYTES = 32 * 1024 * 1024
@@ -26,11 +24,11 @@ class Work:
     async def admit(self, size: int = 0) -> None:
         """Wait until more work may begin, and count `size` downloaded bytes."""
 
-    def submit(self, function: Callable[..., T], *arguments: Any) -> "asyncio.Future[T]":
+    def submit[T](self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Start the function without waiting for admission, as cleanup must."""
         return asyncio.get_running_loop().run_in_executor(self._threads, function, *arguments)
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Wait for admission, then run the function in a thread."""
         await self.admit()
         return await self.submit(function, *arguments)
@@ -61,7 +59,7 @@ class WorkBudget(Work):
             await asyncio.sleep(wait_s)
         self.charge(size)
 
-    def submit(self, function: Callable[..., T], *arguments: Any) -> "asyncio.Future[T]":
+    def submit[T](self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Start the function at once, and subtract its CPU time when it returns or raises."""
 
         def measured() -> T:

@@ -12,7 +12,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cache, cached_property
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from hourglass.secrets.escapes import (
     ALPHANUMERIC,
@@ -22,8 +22,6 @@ from hourglass.secrets.escapes import (
     escaped_pattern,
 )
 from hourglass.secrets.oblivious import Haystack, Needle, Prefilter
-
-T = TypeVar("T")
 
 MIN_LENGTH = 6
 MIN_DISTINCT = 4
@@ -56,7 +54,7 @@ class SearchBudget(Protocol):
     def charging(self) -> AbstractContextManager[None]:
         """Charge the account for the `with` block."""
 
-    async def run(self, steps: Generator[None, None, T]) -> T:
+    async def run[T](self, steps: Generator[None, None, T]) -> T:
         """Run the steps within the budget and return their result."""
 
 
@@ -113,7 +111,7 @@ class _Encodings:
         return Prefilter(form.text for form in self.forms)
 
     @cached_property
-    def blocking_results(self) -> "_Encodings":
+    def blocking_results(self) -> _Encodings:
         return _Encodings(
             form
             for form in self.forms
@@ -167,7 +165,7 @@ class KnownSecrets:
             yield
         return min(starts, default=None)
 
-    def search(self, text: str) -> Generator[list[tuple[int, int]], None, None]:
+    def search(self, text: str) -> Generator[list[tuple[int, int]]]:
         """Search a long text for secrets, in short steps. Each step yields the positions of its matches, which may
         overlap.
         """
@@ -212,7 +210,7 @@ KNOWN = KnownSecrets()
 """The process-wide secret registry. Code that reads a secret registers it here, and all output is redacted with it."""
 
 
-def _matches(text: str, forms: Sequence[_SecretEncoding]) -> Generator[_Match | None, None, None]:
+def _matches(text: str, forms: Sequence[_SecretEncoding]) -> Generator[_Match | None]:
     """Yield each encoding that occurs in the text with its position, and None wherever the search may be paused."""
     if not (forms := [form for form in forms if len(form.text) <= len(text)]):
         return

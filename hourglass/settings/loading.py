@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
@@ -20,20 +19,18 @@ from hourglass.settings.raw_settings import FileLocation, RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.settings.yaml_text import YamlText, YamlTextError
 
-Model = TypeVar("Model", bound=BaseModel)
-
 DISABLE_PLUGINS_ENV_VAR = "PYDANTIC_DISABLE_PLUGINS"
 MAX_REMEMBERED_WARNINGS = 256
 
 log = Logger()
 
 
-def load_settings(path: Path, model: type[Model]) -> Model:
+def load_settings[Model: BaseModel](path: Path, model: type[Model]) -> Model:
     """Read a settings file. Raises ConfigError(INVALID_CONFIG) with file, line and setting."""
     return check_settings(read_raw_settings(path), model)
 
 
-def load_node_settings(path: Path | None, model: type[Model]) -> Model:
+def load_node_settings[Model: BaseModel](path: Path | None, model: type[Model]) -> Model:
     """Load a node's settings from its file, with environment overrides. Raises ConfigError(INVALID_CONFIG)."""
     given = read_raw_node_settings(path, model, os.environ)
     for ignored in given.ignored_variables:
@@ -104,7 +101,7 @@ def _print_once(warning: str) -> None:
     sys.stderr.write(f"{WarningLine(warning)}\n")
 
 
-def check_settings(
+def check_settings[Model: BaseModel](
     given: RawSettings, model: type[Model], warn: Callable[[str], None] = _print_once
 ) -> Model:
     """Validate raw settings, and pass each doubt about a valid one to `warn`. Raises ConfigError(INVALID_CONFIG)."""

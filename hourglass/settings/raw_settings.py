@@ -41,7 +41,7 @@ class RawSettings:
     allows_overrides: bool = False
     """True for a node's settings, which environment variables can override."""
 
-    def with_overrides(self, environment: Mapping[str, str], model: type[BaseModel]) -> "RawSettings":
+    def with_overrides(self, environment: Mapping[str, str], model: type[BaseModel]) -> RawSettings:
         """Return a copy of these settings with the environment variable overrides applied."""
         values = self.values
         variables = {}

@@ -45,7 +45,7 @@ INVISIBLE_IN_SYNTAX = re.compile(rf"(?m)^[ -]*+(?:[\w.-]++ *+:? *+)?([{INVISIBLE
 class YamlTextError(Exception):
     """The text is not valid YAML. The message never quotes the text, which may contain secrets."""
 
-    def __init__(self, problem: str, place: "TextPosition | None") -> None:
+    def __init__(self, problem: str, place: TextPosition | None) -> None:
         super().__init__(problem)
         self.problem = problem
         self.place = place
@@ -69,7 +69,7 @@ class YamlText:
     """An unusual space that left the text valid YAML, but may be the reason why its settings are invalid."""
 
     @classmethod
-    def read(cls, text: str) -> "YamlText":
+    def read(cls, text: str) -> YamlText:
         """Parse YAML text. Raises YamlTextError for invalid YAML, including duplicate keys."""
         try:
             loader = _Loader(text)
@@ -99,16 +99,16 @@ class YamlText:
             # Drop the original exception, because it quotes lines that may contain secrets.
             raise YamlTextError(QUOTED.sub(_redact_quoted, problem), place) from None
 
-    def position_of(self, path: "SettingPath") -> TextPosition | None:
+    def position_of(self, path: SettingPath) -> TextPosition | None:
         """The position of a setting's name, or of its list entry; None if it is missing."""
         mark, _ = self._find_node(path)
         return None if mark is None else _to_position(mark)
 
-    def raw_value(self, path: "SettingPath") -> object:
+    def raw_value(self, path: SettingPath) -> object:
         """Return a setting with all scalars as their source strings, without type conversion. None if it is missing."""
         return _raw_value(self._find_node(path)[1])
 
-    def find_closing_quote(self, path: "SettingPath") -> int | None:
+    def find_closing_quote(self, path: SettingPath) -> int | None:
         """Return the line in which a setting's quoted value ends, if the value swallowed another setting's name."""
         node = self._find_node(path)[1]
         if not isinstance(node, yaml.ScalarNode) or node.style not in ("'", '"'):
@@ -116,7 +116,7 @@ class YamlText:
         has_swallowed = node.end_mark.line > node.start_mark.line and SWALLOWED_NAME.search(node.value)
         return node.end_mark.line + 1 if has_swallowed else None
 
-    def find_misread_numbers(self, within: "SettingPath" = ()) -> list[tuple[TextPosition, str, object]]:
+    def find_misread_numbers(self, within: SettingPath = ()) -> list[tuple[TextPosition, str, object]]:
         """Return the position, text and value of each number that looks decimal or like a time, but is neither."""
         misread = []
         pending = [self._find_node(within)[1]]
@@ -134,13 +134,13 @@ class YamlText:
                     misread.append((_to_position(node.start_mark), node.value, yaml.safe_load(node.value)))
         return misread
 
-    def find_split_numbers(self, within: "SettingPath") -> list[str]:
+    def find_split_numbers(self, within: SettingPath) -> list[str]:
         """Return the numbers such as 1,500 in a setting's text, outside comments and quotes."""
         node = self._find_node(within)[1]
         source = (node.start_mark.buffer or "")[node.start_mark.index : node.end_mark.index] if node else ""
         return list(filter(None, GROUPED_NUMBER.findall(source)))
 
-    def _find_node(self, path: "SettingPath") -> tuple[yaml.Mark | None, yaml.Node | None]:
+    def _find_node(self, path: SettingPath) -> tuple[yaml.Mark | None, yaml.Node | None]:
         node = self._root
         mark = None
         for part in path:
@@ -173,7 +173,7 @@ class _Loader(yaml.SafeLoader):
         self._sizes: dict[yaml.Node, int] = {}
         """Maps each YAML node to the number of values that it contains once aliases are expanded."""
 
-    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:
         if self.depth == MAX_DEPTH:
             raise yaml.MarkedYAMLError(problem=f"more than {MAX_DEPTH} blocks are nested")
         self.depth += 1
@@ -181,7 +181,7 @@ class _Loader(yaml.SafeLoader):
             node = super().compose_node(parent, index)
         finally:
             self.depth -= 1
-        if node is not None and node not in self._sizes:
+        if node not in self._sizes:
             self._sizes[node] = self._count_nodes(node)
         return node
 

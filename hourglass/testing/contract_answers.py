@@ -74,10 +74,10 @@ class StubContract:
     """The runtime code. By default, an account has a placeholder if it has mock functions or events."""
     storage: Mapping[int, int | bytes] = field(default_factory=dict)
     transactions: Sequence[Transaction] = ()
-    history: "Callable[[int], StubContract] | None" = None
+    history: Callable[[int], StubContract] | None = None
     """Returns the state for a block number, if the state depends on the block."""
 
-    def at(self, block: int) -> "StubContract":
+    def at(self, block: int) -> StubContract:
         """Return the contract's state at a block."""
         return self if self.history is None else self.history(block)
 

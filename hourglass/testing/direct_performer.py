@@ -5,7 +5,7 @@ import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.egress.egress import Egress
 from agent.performers import python_worker
@@ -24,8 +24,6 @@ from hourglass.workflow.conditions.trigger_encoding import (
 )
 from hourglass.workflow.handler.chain_reads import SeenEvent, pack_event
 from hourglass.workflow.identifiers import PhaseIndex
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +91,9 @@ class DirectPerformer:
         }
         return python_worker.reduce(self._find_workflow(reduction.definition_hash), request)
 
-    async def _run(self, function: Callable[..., Awaitable[T]], work: PerformerCall, timeout_s: float) -> T:
+    async def _run[T](
+        self, function: Callable[..., Awaitable[T]], work: PerformerCall, timeout_s: float
+    ) -> T:
         workflow = self._find_workflow(work.definition_hash)
         request = self._request(work, timeout_s)
         with work.outages.explaining_errors():
@@ -120,7 +120,7 @@ class DirectPerformer:
         return self.workflows[definition]
 
 
-async def _run_with_timeout(timeout_s: float, code: Awaitable[T]) -> T:
+async def _run_with_timeout[T](timeout_s: float, code: Awaitable[T]) -> T:
     try:
         async with asyncio.timeout(timeout_s):
             return await code

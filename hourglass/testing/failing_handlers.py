@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from agent.handlers import Handlers, Invocation
 from hourglass.certificate.slots import ObservationSlot
@@ -14,7 +13,6 @@ from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.identifiers import Address
 
-T = TypeVar("T")
 Listener = Callable[[str, Invocation, HandlerError | None], None]
 """Receives the kind of code that ran, its inputs, and its error if it failed."""
 MAX_FAILURES = 3
@@ -41,7 +39,7 @@ class ReportingHandlers(Handlers):
         """Run the phase's `when` function."""
         return await self._report("`when` function", code, Handlers.compute_condition(self, code))
 
-    async def _report(self, kind: str, code: Invocation, call: Awaitable[T]) -> T:
+    async def _report[T](self, kind: str, code: Invocation, call: Awaitable[T]) -> T:
         listeners = tuple(self.listeners)
         try:
             value = await call

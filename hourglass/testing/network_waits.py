@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import AbstractAsyncContextManager, suppress
 from itertools import chain as chained
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
 from hourglass.certificate.phase_certificates import CertifiedTick
@@ -27,7 +27,6 @@ from hourglass.workflow.streams.latest import Latest, StreamValue
 from messages.subjects import PHASES, VERB_OF
 from messages.types import Proposal, TickCertificate
 
-T = TypeVar("T")
 TICK_SUBJECT_PREFIX = f"{VERB_OF[TickCertificate]}."
 TIMEOUT_S = 30.0
 CLOCK_HINT = (
@@ -63,7 +62,7 @@ class NetworkWaits(NetworkState):
                     return view
                 await asyncio.sleep(POLL_S)
 
-    async def result(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
+    async def result[T](self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
         """Wait until an execution ends, then return the certified result of a phase.
 
         To get a result while later phases are still running, use `completed`.
@@ -84,7 +83,7 @@ class NetworkWaits(NetworkState):
         await self.ended(execution, timeout_s)
         return self._decode_result(execution, phase)
 
-    async def completed(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
+    async def completed[T](self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
         """Wait until a phase completes, and return its certified result. Later phases may still be running.
 
         Args:
@@ -226,7 +225,7 @@ class NetworkWaits(NetworkState):
     ) -> dict[str, int]: ...
 
     @overload
-    async def streamed(
+    async def streamed[T](
         self,
         execution: ExecutionId,
         phase: Phase[Latest[T]] | Phase[Found[T]],
@@ -285,7 +284,7 @@ class NetworkWaits(NetworkState):
                         return dict(zip(tree.keys.names, tree.values, strict=True))
         raise LookupError(f"the bus no longer has the proposal of tick {tick}")
 
-    def _decode_result(self, execution: ExecutionId, phase: Phase[T]) -> T:
+    def _decode_result[T](self, execution: ExecutionId, phase: Phase[T]) -> T:
         # Read the result from the event: the contract stores only the hash of a long result, and an empty result is
         # valid.
         completed = self._phase_state(execution, phase.index).completed

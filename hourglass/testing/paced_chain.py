@@ -5,15 +5,13 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime
-
-T = TypeVar("T")
 
 
 class PacedEvent(NamedTuple):
@@ -98,7 +96,7 @@ class PacedChain:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"Block {number} was replaced by a reorg.")
         return events
 
-    async def _simulate_request(self, method: str, read: Callable[[], T]) -> T:
+    async def _simulate_request[T](self, method: str, read: Callable[[], T]) -> T:
         self.requests[method] += 1
         await asyncio.sleep(self.round_trip_s / 2)
         response = read()

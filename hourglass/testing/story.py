@@ -68,7 +68,7 @@ class LocalChain:
     """
 
     @classmethod
-    def from_anvil(cls, anvil: Anvil, say: Callable[[str], None]) -> "LocalChain":
+    def from_anvil(cls, anvil: Anvil, say: Callable[[str], None]) -> LocalChain:
         """Create a `LocalChain` for a running anvil.
 
         Args:
@@ -234,7 +234,7 @@ def _is_truthy_result(kinds: Sequence[AbiType], returned: Any) -> bool:
 
 
 def _has_truthy_member(kinds: Sequence[AbiType], values: Sequence[Any]) -> bool:
-    return bool(values[0]) if kinds[0].name == "bool" else any(map(_is_truthy, kinds, values))
+    return bool(values[0]) if kinds[0].name == "bool" else any(map(_is_truthy, kinds, values, strict=False))
 
 
 def _is_truthy(kind: AbiType, value: Any) -> bool:

@@ -54,7 +54,7 @@ class StubChain:
     blocks_ago: int = 0
     """The distance of `block` from the handler's own block."""
 
-    async def at(self, block: BlockNumber) -> "StubChain":
+    async def at(self, block: BlockNumber) -> StubChain:
         """Return the source of an earlier block."""
         self.budget.count_earlier_block(id(self.contracts), block)
         blocks_ago = self.blocks_ago + self.block - block

@@ -16,10 +16,7 @@ from contextvars import Context
 from itertools import count
 from math import ulp
 from random import Random
-from typing import Any, TypeVar, TypeVarTuple, Unpack
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
+from typing import Any
 
 MAX_THREAD_DELAY_S = 0.002
 """The maximum simulated delay of work that would normally run in a thread."""
@@ -37,7 +34,7 @@ class DeadlockError(RuntimeError):
     """
 
 
-class SimulatedTask(asyncio.Task[T]):
+class SimulatedTask[T](asyncio.Task[T]):
     """An asyncio task with a deterministic hash. Sets of such tasks, as in a TaskGroup, iterate in the same order in
     every run.
     """
@@ -66,8 +63,8 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         """Virtual seconds since the loop was created."""
         return self._now
 
-    def run_in_executor(
-        self, _executor: Any, func: Callable[[Unpack[Ts]], T], *args: *Ts
+    def run_in_executor[*Ts, T](
+        self, _executor: Any, func: Callable[[*Ts], T], *args: *Ts
     ) -> asyncio.Future[T]:
         """Run the function on the event loop's own thread, after a short simulated delay."""
         future: asyncio.Future[T] = self.create_future()
@@ -116,7 +113,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
             ready.extend(shuffled)
         super()._run_once()  # type: ignore[misc]
 
-    def _make_task(
+    def _make_task[T](
         self,
         loop: asyncio.AbstractEventLoop,
         work: Coroutine[Any, Any, T] | Generator[Any, None, T],
@@ -126,7 +123,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         return SimulatedTask(next(self._task_numbers), work, loop=loop, context=context, **options)
 
 
-def _run_and_resolve(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tuple[*Ts]) -> None:
+def _run_and_resolve[T, *Ts](future: asyncio.Future[T], func: Callable[[*Ts], T], args: tuple[*Ts]) -> None:
     """Run the function and resolve the future. Like a thread, the function runs even if the future is cancelled."""
     try:
         outcome = func(*args)
@@ -151,7 +148,7 @@ class _VirtualTimeSelector(selectors.SelectSelector):
         return []
 
 
-def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
+def run_simulated[T](main: Callable[[], Awaitable[T]], seed: int) -> T:
     """Run `main` to completion on virtual time, like `asyncio.run`. The seed determines the scheduling order.
 
     Raises DeadlockError if the simulation cannot progress, and propagates exceptions from `main`.
@@ -169,7 +166,7 @@ def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:
             loop.close()
 
 
-async def _as_coroutine(main: Callable[[], Awaitable[T]]) -> T:
+async def _as_coroutine[T](main: Callable[[], Awaitable[T]]) -> T:
     return await main()
 
 

@@ -228,7 +228,7 @@ class WorkflowDefinition:
         fallback = self.phases[index].fallback
         return (index,) if fallback is None else (index, *self.fallback_chain(fallback))
 
-    def with_hash_only_phases(self, hash_only: frozenset[PhaseIndex]) -> "WorkflowDefinition":
+    def with_hash_only_phases(self, hash_only: frozenset[PhaseIndex]) -> WorkflowDefinition:
         """Return a copy in which exactly the given phases are stored by hash."""
         phases = (replace(phase, hash_only=index in hash_only) for index, phase in enumerate(self.phases))
         return replace(self, phases=tuple(phases))

@@ -2,14 +2,14 @@
 
 from decimal import Decimal
 from fractions import Fraction
-from typing import Any, TypeAlias
+from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.encoding.value_codecs import fits_int256
 from hourglass.workflow.identifiers import BasisPoints
 from hourglass.workflow.percentages import BASIS_POINTS_PER_PERCENT, PERCENT
 
-DistanceOption: TypeAlias = str | int | Decimal | tuple[str, int | Decimal]
+type DistanceOption = str | int | Decimal | tuple[str, int | Decimal]
 MAX_EXPONENT = 77
 """The digits of an int256. Scaling a Decimal with a much larger exponent would take minutes."""
 

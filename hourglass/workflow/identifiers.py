@@ -69,14 +69,14 @@ class Address(bytes):
 
     __slots__ = ()
 
-    def __new__(cls, raw: bytes) -> "Address":
+    def __new__(cls, raw: bytes) -> Address:
         """Create an address from 20 bytes. Raises ValueError for any other length."""
         if len(raw) != ADDRESS_BYTES:
             raise ValueError(f"an address must have {ADDRESS_BYTES} bytes, not {len(raw)}")
         return super().__new__(cls, raw)
 
     @classmethod
-    def parse(cls, text: "str | Address | HasAddress") -> "Address":
+    def parse(cls, text: str | Address | HasAddress) -> Address:
         """Parse a hexadecimal address.
 
         Args:
@@ -168,7 +168,7 @@ def to_address(value: object) -> Address:
 def _parse_address_text(text: str) -> Address:
     try:
         return Address.parse(text)
-    except (ChecksumError, ChainPrefixError):
+    except ChecksumError, ChainPrefixError:
         raise
     except ValueError:
         raise ValueError(f"{text!r} is not an address: expected 0x and 40 hexadecimal digits") from None
@@ -179,7 +179,7 @@ class OperatorSetId(tuple[Address, int]):
 
     __slots__ = ()
 
-    def __new__(cls, avs: Address, number: int) -> "OperatorSetId":
+    def __new__(cls, avs: Address, number: int) -> OperatorSetId:
         """Create an operator set ID. Raises ValueError unless `number` fits in a uint32."""
         if not 0 <= number < 2**32:
             raise ValueError(f"an operator set's number must fit in a uint32, got {number}")

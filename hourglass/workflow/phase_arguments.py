@@ -1,6 +1,5 @@
 """Parses and validates the arguments of phase decorators, such as thresholds, durations and addresses."""
 
-import inspect
 import typing
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
@@ -12,6 +11,7 @@ from hourglass.common.amounts import parse_with_unit
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS, MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.durations import parse_duration
+from hourglass.workflow.function_signatures import read_signature
 from hourglass.workflow.identifiers import Address, to_address
 
 Duration = str | int | timedelta
@@ -159,7 +159,7 @@ def require_phase_list(phases: object, where: str, label: str) -> tuple[Any, ...
 def check_handler_signature(function: Callable[..., Any], where: str) -> None:
     """Raise DefinitionError unless the function can be called with a context as its only argument."""
     try:
-        inspect.signature(function).bind(None)
+        read_signature(function).bind(None)
     except TypeError as error:
         name = getattr(function, "__name__", "handler")
         raise DefinitionError(

@@ -92,7 +92,7 @@ class PhasePayload:
         return MAGIC + bytes([VERSION]) + abi.encode(PAYLOAD_ABI, values)
 
     @classmethod
-    def decode(cls, data: bytes) -> "PhasePayload":
+    def decode(cls, data: bytes) -> PhasePayload:
         """Decode a phase payload.
 
         Args:

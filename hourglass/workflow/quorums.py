@@ -13,7 +13,7 @@ class QuorumTerms(NamedTuple):
     threshold: int
     required_stake: int
 
-    def can_be_met_without(self, other: "QuorumTerms") -> bool:
+    def can_be_met_without(self, other: QuorumTerms) -> bool:
         """Return True if this quorum can exist while the other does not."""
         return (
             (self.avs, self.operator_set) != (other.avs, other.operator_set)

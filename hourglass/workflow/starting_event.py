@@ -9,7 +9,7 @@ know these topics find no such log, and reject the execution.
 """
 
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
@@ -131,8 +131,6 @@ def encode_result_log_data(result: bytes) -> bytes:
     """Encode the data of a `PhaseCompleted` log for `result`, with placeholder values for the other fields."""
     return abi.encode(PHASE_COMPLETED_DATA_ABI, (1, 0, result, 1, 1, WILDCARD_TOPIC[:ADDRESS_BYTES]))
 
-
-T = TypeVar("T")
 
 EVENT_PAYLOAD_PREFIX = bytes.fromhex("40386f0e33567c0ea4be782fadd75ce2ca5baa8a5504c10ff225c7d6ee5d7281")
 """The prefix of an event payload: keccak256("Hourglass event")."""
@@ -269,7 +267,7 @@ class StartingEvent(HasArguments):
         """
         return abi_signatures.parse_event_signature(event).decode_args(self.topics, self.data)
 
-    def result(self, kind: type[T]) -> T:
+    def result[T](self, kind: type[T]) -> T:
         """Decode the upstream result that started the execution (see `Workflow.after`).
 
         If you can import the upstream phase, use `ctx.result(phase)` instead.

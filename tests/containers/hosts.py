@@ -72,7 +72,7 @@ class Hosts:
 
     @classmethod
     @contextmanager
-    def start(cls, folder: Path, release: str) -> Iterator["Hosts"]:
+    def start(cls, folder: Path, release: str) -> Iterator[Hosts]:
         """Start a network whose nodes run the images tagged `release`, and remove it on leaving."""
         with Network() as network:
             hosts = cls(folder, network)

@@ -36,7 +36,7 @@ class Host:
     pid: int
     address: str
 
-    async def measure(self, other: "Host") -> Measurement:
+    async def measure(self, other: Host) -> Measurement:
         execution = await self.container.exec([*self.program, other.address])
         printed = b""
         async with execution.start() as stream:

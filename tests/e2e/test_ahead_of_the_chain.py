@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import pytest_asyncio
@@ -21,7 +21,6 @@ from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module")]
 
-T = TypeVar("T")
 BLOCK_S = 12
 NEVER_S = 3_600
 """A mining interval that no test outlasts."""
@@ -46,7 +45,7 @@ async def mine_next_block(play: LocalNetworkDriver) -> None:
     await play.until("the aggregator to read the block", has_read_block)
 
 
-async def mine_transaction(play: LocalNetworkDriver, sending: Coroutine[Any, Any, T]) -> T:
+async def mine_transaction[T](play: LocalNetworkDriver, sending: Coroutine[Any, Any, T]) -> T:
     """Send a transaction and mine it in the next block."""
 
     async def is_in_mempool() -> bool:

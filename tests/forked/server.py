@@ -118,7 +118,7 @@ class Server:
             else:
                 self._enter_fork(streams)
                 return request
-        except (ConnectionError, EOFError):
+        except ConnectionError, EOFError:
             pass  # The launcher was killed, which `_forward_signal` handles.
         finally:
             for descriptor in streams:

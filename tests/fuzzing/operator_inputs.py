@@ -67,7 +67,7 @@ def _values(data: bytes) -> Any:
     """What `yaml` would make of it, which takes a hundred times as long and is a target of its own."""
     try:
         return json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -56,7 +56,7 @@ class Relayer:
         self.feed, self.service, self.chain = feed, feed.service, evm(feed.service.world)
         self.receipts, self.lost_to_third_parties_wei = [], 0
 
-    async def start_day(self) -> "Relayer":
+    async def start_day(self) -> Relayer:
         await self.service.anvil.request("anvil_setBalance", str(RELAYER), hex(ETHER))
         await self.service.world.advance(DAY_S - (await self.chain.head()).timestamp % DAY_S)
         return self

@@ -55,7 +55,7 @@ class Operator:
     values: dict[str, Any]
 
     @classmethod
-    def prepare(cls, cluster: Cluster, name: str) -> "Operator":
+    def prepare(cls, cluster: Cluster, name: str) -> Operator:
         """Create the operator's Secret and volumes, and derive values from the generated settings."""
         cluster.kubectl("create", "secret", "generic", name, f"--from-file=/network/{name}")
         cluster.add_volume(f"{name}-journal", "1Gi")

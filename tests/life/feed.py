@@ -27,7 +27,7 @@ def encode_view(name, data, views):
     try:
         function, arguments = contract.decode_call(data)
         view = views[function]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise revert_error("unknown") from None
     values = view(*arguments) if callable(view) else (view,)
     return abi.encode(contract._functions[function].outputs, values)

@@ -59,7 +59,7 @@ class SignedSubmission:
         )
 
     @classmethod
-    def decode(cls, data: bytes) -> "SignedSubmission":
+    def decode(cls, data: bytes) -> SignedSubmission:
         """Raises DecodeError(MALFORMED | UNSUPPORTED_VERSION)."""
         fields = _Fields(dict(_decode(data)))
         require_version(fields.number(10, UINT32))
@@ -103,7 +103,7 @@ class ExecutorResult:
         )
 
     @classmethod
-    def decode(cls, data: bytes) -> "ExecutorResult":
+    def decode(cls, data: bytes) -> ExecutorResult:
         """Raises DecodeError(MALFORMED | UNSUPPORTED_VERSION)."""
         fields = _Fields(dict(_decode(data)))
         require_version(fields.number(8, UINT32))

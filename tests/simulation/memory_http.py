@@ -13,7 +13,7 @@ ONE_WAY_S = 0.02
 class _Pipe(asyncio.Transport):
     """One end of a connection."""
 
-    peer: "_Pipe"
+    peer: _Pipe
 
     def __init__(self, protocol: asyncio.Protocol) -> None:
         super().__init__()

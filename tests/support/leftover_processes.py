@@ -34,5 +34,5 @@ def pause(pid: int) -> None:
 def _is_stopped(stat: Path) -> bool:
     try:
         return stat.read_text().rpartition(") ")[2][0] in "TZ"
-    except (FileNotFoundError, ProcessLookupError):  # The thread has ended.
+    except FileNotFoundError, ProcessLookupError:  # The thread has ended.
         return True

@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Sized
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from support.waiting import eventually
 
 from hourglass.localnet.development_chain import DevelopmentChain
-
-T = TypeVar("T")
 
 
 def record_calls(monkeypatch: pytest.MonkeyPatch, owner: object, name: str) -> list[tuple[Any, ...]]:
@@ -41,7 +39,7 @@ def skip_time(seconds: float) -> None:
     loop.time = lambda: clock() + seconds  # type: ignore[method-assign]
 
 
-async def mine_until_done(chain: DevelopmentChain, work: Awaitable[T]) -> T:
+async def mine_until_done[T](chain: DevelopmentChain, work: Awaitable[T]) -> T:
     """Mine blocks until the work has ended, and return its result."""
     task = asyncio.ensure_future(work)
 

@@ -13,9 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import fields, is_dataclass
 from functools import cache
-from typing import Any
-
-from typing import is_typeddict
+from typing import Any, is_typeddict
 
 from surface.sources import is_project_code, module_tree, project_modules
 
@@ -139,7 +137,7 @@ class _Flow:
                 function = _plain_function(self.names.get(name))
                 return self.variables[name] or (self._enter(function, [], {}) if function else NO_KEYS)
             case ast.Dict():
-                return _union(map(self._item, node.keys, node.values))
+                return _union(map(self._item, node.keys, node.values, strict=True))
             case ast.Call():
                 return self._call(node)
             case ast.IfExp():

@@ -39,7 +39,7 @@ def entries() -> Iterator[tuple[str, str]]:
         module, _, name = qualified.partition(":")
         try:
             value = getattr(importlib.import_module(module), name)
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             continue
         yield from _described(qualified, value)
         # Most classes are only returned to programs, and their constructors are internal.

@@ -26,7 +26,7 @@ class Record:
     failed: list[str] = field(default_factory=list)
 
     @classmethod
-    def load(cls, path: Path) -> "Record":
+    def load(cls, path: Path) -> Record:
         return cls(**json.loads(path.read_text("utf-8"))) if path.exists() else cls()
 
 

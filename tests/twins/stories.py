@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 from eth_hash.auto import keccak
 from support.chain.backends import build_submission
@@ -69,7 +68,6 @@ from hourglass.workflow.execution.state import OPEN, ExecutionStatus, PhaseStatu
 from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex, Round, Tick, WorkflowId
 from hourglass.workflow.limits import MAX_TRIGGER_DATA_BYTES
 
-T = TypeVar("T")
 Work = Submit | Pull | TimeOut
 Target = tuple[ExecutionId, PhaseIndex, PhaseView | None]
 NOBODYS_RUN = ExecutionId(NOBODYS)
@@ -318,7 +316,7 @@ def _instead(action: Work) -> tuple[Work, ...]:
     return (submit, end) if isinstance(action, Pull) else (end,)
 
 
-def _nth(items: Sequence[T], number: int) -> T:
+def _nth[T](items: Sequence[T], number: int) -> T:
     return items[number % len(items)]
 
 

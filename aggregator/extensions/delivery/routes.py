@@ -54,7 +54,7 @@ def _parse_report_request(execution_id: ExecutionId, body: str) -> tuple[ChainId
                     )
             case _:
                 pass
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     example = '{"chain_id": 8453, "phase": 0, "number": <execution number>, "result": "0x…"}'
     raise web.HTTPBadRequest(text=f"Invalid request body. Expected JSON of the form {example}.")

@@ -36,7 +36,7 @@ class Evidence:
         is_gone = missed > 0 and not present and missed >= least_sample * (missed + unseen)
         return self.probably_missed(index, self) if is_gone else missed
 
-    def probably_missed(self, index: int, fallback: "Evidence") -> int:
+    def probably_missed(self, index: int, fallback: Evidence) -> int:
         """Return what the node saw, assuming that unseen work was alike.
 
         `fallback` is the sample if the node saw none of this kind of work. Without any sample, all unseen work counts.
@@ -53,7 +53,7 @@ class Evidence:
         self.all_seen = max(self.all_seen + seen, 0)
         self.all_unseen = max(self.all_unseen + unseen, 0)
 
-    def merge(self, other: "Evidence") -> None:
+    def merge(self, other: Evidence) -> None:
         """Add the amounts of `other`."""
         self.add_work(other.all_seen, other.all_unseen)
         for own, added in (
@@ -107,7 +107,7 @@ class PayoutTally:
             _add(self.ticks.present, (index,), fees * (seen - missed.get(index, 0)) // ticks)
         _add(self.ticks.unseen, uncertified, fees * (ticks - seen) // ticks)
 
-    def merge(self, other: "PayoutTally") -> None:
+    def merge(self, other: PayoutTally) -> None:
         """Add the amounts of `other`."""
         self.fees += other.fees
         self.phases.merge(other.phases)

@@ -94,7 +94,7 @@ class FeeRecords:
             if (header, checksum) != (HEADER, _checksum(body)):
                 raise ValueError("the version or the checksum differs")
             contents = self._codec().validate_json(body)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             log.warning("ignored unreadable records of attendance", file=self.name)
             return
         self.origin = contents.origin

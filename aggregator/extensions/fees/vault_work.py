@@ -2,7 +2,6 @@
 
 from collections.abc import Hashable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from aggregator.work.base import Work
 from aggregator.work.retries import RetryState
@@ -37,11 +36,8 @@ class VaultItem:
     """The head block at the first of the consecutive reads that found the work done."""
 
 
-Item = TypeVar("Item", bound=VaultItem)
-
-
 @dataclass(eq=False, kw_only=True)
-class VaultWork(Work[Item]):
+class VaultWork[Item: VaultItem](Work[Item]):
     """A job that visits each item at a time of the chain, and makes no request in between."""
 
     max_concurrency = 8

@@ -45,7 +45,7 @@ class BudgetedRpc(RpcWrapper):
     rpc: RpcConnection
     budget: TokenBucket
 
-    def isolated(self) -> "BudgetedRpc":
+    def isolated(self) -> BudgetedRpc:
         """Return a connection with the same budget, whose requests do not change this connection's health."""
         return replace(self, rpc=isolated(self.rpc))
 

@@ -52,7 +52,7 @@ class DestinationSet:
     """A table whose quorum has signed a false successor, which anyone can send until the chain is past that table."""
     dead_ends: set[ReferenceTimestamp] = field(default_factory=set)
     """Missing tables that are skipped, because their own operators did not sign the next one."""
-    due: "DueHandover | None" = None
+    due: DueHandover | None = None
     funded_handovers: int | None = None
     """How often the destination's verifier could reimburse this set's handover. None until the chain has a table."""
     funds_read_at: float = -inf

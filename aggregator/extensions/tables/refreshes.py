@@ -41,7 +41,7 @@ class TrackedSet:
     verifier: TableRefresher
     operator_set: OperatorSetId
     losses: Losses = field(default_factory=Losses)
-    due: "DueRefresh | None" = None
+    due: DueRefresh | None = None
     failure: Reason | None = None
     """The error that kept the latest attempt from refreshing the table."""
     failed_optional_call: Call | None = None

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Generic, TypeVar
 
 from hourglass.avs.direct.transactions import call_contract, deploy_new_instance
 from hourglass.bls.signatures import SecretKey, default_backend, sign
@@ -14,7 +13,6 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 TABLE = "OperatorTable"
 ECDSA_TABLE = "EcdsaOperatorTable"
 NO_STALENESS_LIMIT = 0
-Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +24,7 @@ class LocalTables:
 
 
 @dataclass(frozen=True, slots=True)
-class TableMember(Generic[Key]):
+class TableMember[Key]:
     """An operator with its weight, and its BLS secret key or its ECDSA signer's address."""
 
     operator: Address

@@ -63,7 +63,7 @@ async def _simulate(site: AvsSite, changes: Sequence[Change]) -> tuple[int, ...]
             "eth_simulateV1", {"blockStateCalls": blocks}, "latest"
         )
         results = [_decode_result(block["calls"][0]) for block in answer]
-    except (RpcRefusedError, ChainError, LookupError, TypeError, ValueError):
+    except RpcRefusedError, ChainError, LookupError, TypeError, ValueError:
         return None
     for change, (gas, revert_data) in zip(changes, results, strict=False):
         # A failure without data may only mean that the endpoint's gas limit for simulations was reached.

@@ -30,7 +30,7 @@ class SetSize:
         """The most gas that one refresh takes."""
         return estimate_refresh_gas(len(self.members), self.strategies)
 
-    def after(self, config: AvsConfig, entry: OperatorSetConfig) -> "SetSize":
+    def after(self, config: AvsConfig, entry: OperatorSetConfig) -> SetSize:
         """Return the size with the file's strategies, if every listed operator joins and no member leaves."""
         return SetSize(self.members | set(map(Address.parse, config.operators)), len(entry.strategies))
 

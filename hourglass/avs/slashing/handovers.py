@@ -95,7 +95,7 @@ class _Search:
     """The timestamp of a finalized block of the stake chain. No further table can get that or an earlier timestamp."""
 
     @classmethod
-    async def open(cls, source: EvmChain, destination: EvmChain) -> "_Search":
+    async def open(cls, source: EvmChain, destination: EvmChain) -> _Search:
         """Pin the stake chain's state against which tables are compared."""
         if not (own := await open_own_verifiers(source)):
             return cls(source, destination, {})

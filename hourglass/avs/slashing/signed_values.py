@@ -132,7 +132,7 @@ class SignedValue:
             return f"the {claim.kind} repeats the source chain's {original}"
         return find_excuse(claim.kind, claim.phase, self.orphaned_block)
 
-    def with_liable_signers(self) -> "SignedValue":
+    def with_liable_signers(self) -> SignedValue:
         """Return the signature that a ruling on this value is about: for an alarm, that of its tick if it is valid.
 
         The checks are among those that an agent makes before it signs an alarm, so no honest agent fails them.
@@ -171,11 +171,11 @@ class Findings:
     failures: list[Exception]
     """The errors of the calls that could not be checked. Each such call may hold another value."""
 
-    def merge(self, other: "Findings") -> "Findings":
+    def merge(self, other: Findings) -> Findings:
         """Return the outcome of both searches."""
         return Findings(self.values | other.values, self.failures + other.failures)
 
-    def narrow(self, price: int | None, emitted: set[FeedValue]) -> "Findings":
+    def narrow(self, price: int | None, emitted: set[FeedValue]) -> Findings:
         """Keep the ticks that prove a value with this price among `emitted`. None and an empty set match anything."""
         if price is None and not emitted:
             return self

@@ -133,7 +133,7 @@ class SlashedSet:
         stack: AsyncExitStack,
         progress: Progress,
         cache: LogCache | None = None,
-    ) -> "SlashedSet":
+    ) -> SlashedSet:
         """Connect to the stake chain of `source` until `stack` closes. Raises ConfigError or ChainError.
 
         The slashers may be of any kind.

@@ -248,7 +248,7 @@ class Exposure:
     """The block at which a pending slasher takes effect. It is 0 for the current slasher."""
     has_known_powers: bool = False
 
-    async def with_powers(self, key: OperatorSetId) -> "Exposure":
+    async def with_powers(self, key: OperatorSetId) -> Exposure:
         """Read the slasher's role holders and terms. Raises ChainError."""
         powers = await self.slasher.powers()
         terms = await self.slasher.terms(key)

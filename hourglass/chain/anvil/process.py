@@ -35,7 +35,7 @@ class AnvilProcess:
     """The end of what anvil has printed since it began to listen."""
 
     @classmethod
-    async def start(cls, arguments: tuple[str, ...], *extra_arguments: str) -> "AnvilProcess":
+    async def start(cls, arguments: tuple[str, ...], *extra_arguments: str) -> AnvilProcess:
         """Run the command line `arguments` until anvil listens. Raises ConfigError with its last output."""
         handle = await asyncio.create_subprocess_exec(
             *arguments,

@@ -153,7 +153,7 @@ def _find_nested_calls(function: str, to: Address, arguments: tuple[Any, ...]) -
         case (("scheduleBatch" | "executeBatch"), (targets, values, payloads, *_)) if (
             len(targets) == len(values) == len(payloads)
         ):
-            return _NestedCalls(list(map(CallContract, targets, payloads, values)), (0, 1, 2))
+            return _NestedCalls(list(map(CallContract, targets, payloads, values, strict=False)), (0, 1, 2))
         case "upgradeToAndCall", (_, data) if data:
             return _NestedCalls([CallContract(to, data)], (1,))
         case "batch", (calls,):
@@ -174,7 +174,7 @@ def _format_value(parameter: Parameter, value: Any) -> str:
         return f"[{', '.join(_format_value(element, item) for item in value)}]"
     match value:
         case tuple() | list():
-            return f"{{{', '.join(map(_format_named, parameter['components'], value))}}}"
+            return f"{{{', '.join(map(_format_named, parameter['components'], value, strict=False))}}}"
         case bool():
             return "true" if value else "false"
         case Address() | int():

@@ -52,7 +52,7 @@ class Timelock(DeployedContract):
     """A deployed `TimelockController`."""
 
     @classmethod
-    async def find(cls, chain: EvmChain, address: Address) -> "Timelock | None":
+    async def find(cls, chain: EvmChain, address: Address) -> Timelock | None:
         """Return the timelock at this address, or None if the account is anything else. Raises ChainError."""
         contract = load_contract("TimelockController")
         if await chain.view_or_none(contract, address, "PROPOSER_ROLE") != keccak(b"PROPOSER_ROLE"):

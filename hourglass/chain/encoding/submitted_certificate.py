@@ -70,6 +70,6 @@ def decode_verified_certificate(
         certificate = decode_certificate(table, encoded)
         # The on-chain verifier may have cached any operator, so require no non-signer proofs.
         verify_certificate_for_curve(certificate, table, backend, stored=range(len(table.operators)))
-    except (RefusedError, ValueError):
+    except RefusedError, ValueError:
         return None
     return certificate if certificate.message_hash == expected else None

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.chain.encoding.decoding import EMPTY_TRIE_ROOT, rollup_fee
 from hourglass.chain.endpoints.rpc import RpcRefusedError
@@ -20,11 +20,9 @@ An endpoint supports a proposed head block only if the endpoint's own head is at
 EMPTY_ACCOUNT = {"storageHash": "0x" + EMPTY_TRIE_ROOT.hex(), "codeHash": "0x" + keccak(b"").hex()}
 """reth's hashes for an account that does not exist. geth returns zeros instead (go-ethereum issue 28441)."""
 
-V = TypeVar("V")
-
 
 @dataclass(frozen=True, slots=True)
-class Vote(Generic[V]):
+class Vote[V]:
     """One endpoint's response. Two votes agree if their `ballot` strings are equal."""
 
     voter: V
@@ -36,7 +34,7 @@ class Vote(Generic[V]):
     """The error if the contract call reverted. A revert counts as a vote like any other response."""
 
 
-def tally_votes(
+def tally_votes[V](
     votes: Sequence[Vote[V]], quorum: int, request_description: str
 ) -> tuple[tuple[Vote[V], ...], tuple[Vote[V], ...]]:
     """Split the votes into those that form the quorum and those that dissent.
@@ -63,7 +61,7 @@ def canonicalize_response(response: Any, voted: Callable[[Any], Any]) -> tuple[s
     """
     try:
         fields = None if response is None else voted(response)
-    except (AttributeError, LookupError, TypeError, ValueError):
+    except AttributeError, LookupError, TypeError, ValueError:
         return f"{MALFORMED} {json.dumps(response, sort_keys=True)}", response
     if isinstance(fields, tuple):
         return json.dumps(fields), response
@@ -97,7 +95,7 @@ def comparable_transaction(transaction: Any) -> dict[str, Any]:
     return _lowercase_fields(transaction | {"to": transaction.get("to") or ""}, ("to", "value", "input"))
 
 
-def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
+def with_median_fees[V](receipt: Any, votes: Sequence[Vote[V]]) -> Any:
     """Among the receipts that agree with `receipt`, return the one with the (lower) median rollup fee."""
     ballot, _ = canonicalize_response(receipt, comparable_receipt)
     if ballot.startswith(MALFORMED):

@@ -44,7 +44,7 @@ class ArchiveFallback(RpcWrapper):
     """A pool, which verifies the chain ID before it sends a read."""
     _health: _ArchiveHealth = field(default_factory=_ArchiveHealth, compare=False)
 
-    def isolated(self) -> "ArchiveFallback":
+    def isolated(self) -> ArchiveFallback:
         """Return a connection whose requests do not change the endpoints' health."""
         return replace(self, rpc=isolated(self.rpc))
 

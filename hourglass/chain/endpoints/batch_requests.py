@@ -62,7 +62,7 @@ class RequestBatcher:
     post: Callable[[bytes], Awaitable[HttpResponse]]
     timeout_s: float
     _queued: list[QueuedRequest] = field(default_factory=list)
-    _sending: set["asyncio.Task[None]"] = field(default_factory=set)
+    _sending: set[asyncio.Task[None]] = field(default_factory=set)
     _disabled_until: float = 0.0
     _in_flight: int = 0
     _hold: asyncio.TimerHandle | None = None

@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Sized
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TypeVar
 
 from hourglass.errors import ChainError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
@@ -102,8 +101,7 @@ def sparse_search_range_size() -> RangeSize:
     return RangeSize(MAX_RANGE, WIDEST_RANGE)
 
 
-T = TypeVar("T")
-Read = Callable[[BlockNumber, BlockNumber], Awaitable[T]]
+type Read[T] = Callable[[BlockNumber, BlockNumber], Awaitable[T]]
 """A function that reads a block range, given its first and last block."""
 search_progress = ContextVar[Callable[[int, int], None]](
     "search_progress", default=lambda _done, _total: None
@@ -111,7 +109,7 @@ search_progress = ContextVar[Callable[[int, int], None]](
 """Receives the number of blocks that a search has read, and their total."""
 
 
-async def read_in_ranges(
+async def read_in_ranges[T](
     read: Read[T],
     first: BlockNumber,
     last: BlockNumber,
@@ -147,7 +145,7 @@ async def read_in_ranges(
         first, last = (first, BlockNumber(start - 1)) if newest_first else (BlockNumber(end + 1), last)
 
 
-def search_in_ranges(
+def search_in_ranges[T](
     read: Read[T], first: BlockNumber, last: BlockNumber, *, newest_first: bool = False
 ) -> AsyncIterator[tuple[BlockNumber, T]]:
     """Return `read_in_ranges` for sparse events, with ranges that grow as wide as the endpoint allows."""

@@ -7,7 +7,7 @@ backoff. There are no background tasks: all health checks run as part of a reque
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import mask_url
@@ -24,7 +24,6 @@ STRAGGLER_GRACE_S = 1.0
 """Seconds to wait for the remaining endpoints once enough endpoints have responded."""
 HASH_DIGITS = len("0x") + 64
 
-T = TypeVar("T")
 
 log = Logger()
 
@@ -126,7 +125,7 @@ class EndpointHealth:
             self.mark_unhealthy(endpoint, Reason.WRONG_CHAIN, detail)
             raise ChainError(Reason.WRONG_CHAIN, detail)
 
-    async def query_in_parallel(
+    async def query_in_parallel[T](
         self, endpoints: Sequence[Endpoint], fetch: Callable[[Endpoint], Awaitable[T | None]], enough: int
     ) -> list[T]:
         """Query the endpoints in parallel, and return the responses in endpoint order.
@@ -157,9 +156,9 @@ class EndpointHealth:
             if block is None and tag != "latest":
                 return None
             return Head(endpoint, int(block["number"], 16), str(block["hash"]), int(block["timestamp"], 16))
-        except (ChainError, RpcRefusedError):
+        except ChainError, RpcRefusedError:
             return None
-        except (LookupError, TypeError, ValueError):
+        except LookupError, TypeError, ValueError:
             self.mark_unhealthy(
                 endpoint, Reason.CHAIN_UNREACHABLE, f"{endpoint.name} returned no valid head block."
             )

@@ -8,7 +8,7 @@ its job falls back to its own query, which the endpoint filters by topic.
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from hourglass.chain.loop_time import loop_time
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, TopicFilter, matches_topics
@@ -36,11 +36,8 @@ class Log(Protocol):
         """The log's topics."""
 
 
-L = TypeVar("L", bound=Log)
-
-
 @dataclass(slots=True)
-class _Emitter(Generic[L]):
+class _Emitter[L: Log]:
     asked_at: BlockNumber
     """The last block of the latest question."""
     first: BlockNumber | None = None
@@ -51,7 +48,7 @@ class _Emitter(Generic[L]):
 
 
 @dataclass(slots=True)
-class FollowedLogs(Generic[L]):
+class FollowedLogs[L: Log]:
     """The latest logs of the contracts that jobs have asked about, up to the watcher's head."""
 
     _emitters: dict[Address, _Emitter[L]] = field(default_factory=dict)

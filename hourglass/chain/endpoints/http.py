@@ -154,7 +154,7 @@ def _extract_rpc_error(status: int, body: bytes) -> dict[str, Any] | None:
     is_access_or_server_error = status in ACCESS_DENIED_STATUSES or status >= FIRST_SERVER_ERROR
     try:
         response = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     match response:
         case {"error": dict(rpc_error)} if (
@@ -169,7 +169,7 @@ def _extract_message(body: bytes) -> str:
     """Extract the provider's message from an HTTP error body. Returns an empty string for HTML or if there is none."""
     try:
         response = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         response = body.decode("utf-8", errors="replace")
     match response:
         case (

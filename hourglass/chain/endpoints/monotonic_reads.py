@@ -69,7 +69,7 @@ async def is_old_block(rpc: RpcConnection, block: Any) -> bool:
         name = (block.get("blockHash") or block["blockNumber"]) if isinstance(block, dict) else block
         number = (await rpc.request("eth_getBlockByHash", name, False))["number"] if len(name) > 64 else name
         return int(await rpc.request("eth_blockNumber"), 16) - int(number, 16) > RECENT_BLOCKS
-    except (RpcRefusedError, LookupError, TypeError, ValueError):
+    except RpcRefusedError, LookupError, TypeError, ValueError:
         return False
 
 

@@ -30,7 +30,7 @@ MAX_BACKOFF_S = 30.0
 
 log = Logger()
 
-Subscription = Callable[[], AsyncGenerator[BlockNumber, None]]
+Subscription = Callable[[], AsyncGenerator[BlockNumber]]
 """A function that yields the number of each new block, and raises ChainError when the subscription breaks."""
 
 

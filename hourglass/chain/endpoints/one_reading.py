@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.chain.loop_time import loop_time
 
@@ -12,8 +12,6 @@ MAX_QUERIES = 40
 """The log queries after which optional searches stop, on an endpoint with narrow ranges."""
 SHARED_S = 12.0
 SHARED_METHODS = frozenset({"eth_call", "eth_getBlockByNumber", "eth_getCode", "eth_maxPriorityFeePerGas"})
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -62,7 +60,7 @@ def further_budget() -> Iterator[None]:
         reading.queries += spent
 
 
-async def within_budget(ranges: AsyncIterator[T]) -> AsyncIterator[T]:
+async def within_budget[T](ranges: AsyncIterator[T]) -> AsyncIterator[T]:
     """Yield a search's ranges, and end early if the reading's budget is spent. The caller must check the coverage."""
     reading = current_reading.get() or Reading()
     allowed = max(reading.queries, MAX_QUERIES)

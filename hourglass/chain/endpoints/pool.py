@@ -68,7 +68,7 @@ class EndpointPool:
         """The URL of the active endpoint."""
         return (self._current or self.members[0]).rpc.url
 
-    def isolated(self) -> "EndpointPool":
+    def isolated(self) -> EndpointPool:
         """Return a pool that starts with a copy of this pool's health state, and never changes the original."""
         members = tuple(replace(member) for member in self.members)
         pairs = zip(members, self.members, strict=True)

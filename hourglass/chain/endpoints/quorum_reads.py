@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.chain.endpoints.agreement import (
     MAX_HEAD_AGE_S,
@@ -41,7 +41,6 @@ PASSING_S = 10.0
 STATE_READS = {"eth_call": 2, "eth_getBalance": 2, "eth_getCode": 2, "eth_getStorageAt": 3}
 """Methods that read state, mapped to their parameter counts. The last parameter identifies the block."""
 
-T = TypeVar("T")
 FieldExtractor = Callable[[Any], Any]
 """A function that extracts the fields of a response on which honest endpoints must agree."""
 
@@ -200,7 +199,9 @@ class QuorumReads:
         advised = await self._collect_min_responses(1, fetch)
         return hex(sorted(advised)[(len(advised) - 1) // 2])
 
-    async def _collect_min_responses(self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
+    async def _collect_min_responses[T](
+        self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]
+    ) -> list[T]:
         """Query the voting endpoints and return at least `count` responses.
 
         If too few endpoints respond and one returned a JSON-RPC error, that error is raised, so that the caller can
@@ -241,7 +242,7 @@ class QuorumReads:
             raise
         return Vote(endpoint, endpoint.name, *canonicalize_response(response, voted))
 
-    async def _collect_votes(
+    async def _collect_votes[T](
         self, endpoints: Sequence[Endpoint], fetch: Callable[[Endpoint], Awaitable[T]]
     ) -> tuple[list[T], list[RpcRefusedError]]:
         """Query the endpoints until a quorum responds. Returns the responses and the JSON-RPC errors."""

@@ -114,7 +114,7 @@ class RateLimitedError(ChainError):
 
 def exception_for_rpc_error(
     url: str, method: str, error: Mapping[str, Any], headers: Mapping[str, str] | None = None
-) -> "RpcRefusedError | ChainError":
+) -> RpcRefusedError | ChainError:
     """Convert a JSON-RPC error to an exception: ChainError for a provider's limit, otherwise RpcRefusedError.
 
     The values of `headers` are secrets, and are redacted from the message.

@@ -8,16 +8,12 @@ fail.
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from hourglass.chain.loop_time import loop_time
 
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
-
 
 @dataclass(slots=True)
-class _InFlightRead(Generic[T]):
+class _InFlightRead[T]:
     fetch: Callable[[], Awaitable[T]]
     has_begun: bool = False
     waiters: int = 0
@@ -32,7 +28,7 @@ class _InFlightRead(Generic[T]):
 
 
 @dataclass(slots=True)
-class CoalescedReads(Generic[K, T]):
+class CoalescedReads[K: Hashable, T]:
     """Coalesces concurrent reads with the same key. Nothing is cached, so a later caller starts a new read."""
 
     requires_fresh: bool = False
@@ -61,7 +57,7 @@ class CoalescedReads(Generic[K, T]):
 
 
 @dataclass(slots=True)
-class CachedRead(Generic[T]):
+class CachedRead[T]:
     """Caches the result of a read for `lasts_s` seconds."""
 
     fetch: Callable[[], Awaitable[T]]
@@ -91,7 +87,7 @@ class CachedRead(Generic[T]):
         self._cached = None
 
 
-async def gather_or_cancel(reads: Iterable[Awaitable[T]]) -> list[T]:
+async def gather_or_cancel[T](reads: Iterable[Awaitable[T]]) -> list[T]:
     """Run the reads concurrently and return all results.
 
     If one read raises an exception, the other reads are cancelled, so that they do not slow down a retry.

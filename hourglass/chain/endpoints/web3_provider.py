@@ -264,7 +264,7 @@ class _NoOpLock:
 
 
 @asynccontextmanager
-async def open_web3(rpc: "str | AsyncWeb3[Any]", timeout_s: float) -> AsyncIterator[Web3Requests]:
+async def open_web3(rpc: str | AsyncWeb3[Any], timeout_s: float) -> AsyncIterator[Web3Requests]:
     """Open an endpoint from a URL or from the caller's AsyncWeb3. Connections opened here are closed on exit.
 
     Raises ConfigError(INVALID_CONFIG) for an unsupported URL.
@@ -297,7 +297,7 @@ async def open_without_middleware(
 
 async def subscribe_new_heads(
     url: str, timeout_s: float, headers: Mapping[str, str] | None = None
-) -> AsyncGenerator[BlockNumber, None]:
+) -> AsyncGenerator[BlockNumber]:
     """Subscribe to `newHeads` and yield each new block number. Raises ChainError if the subscription fails.
 
     The subscription uses its own connection. It therefore survives when an ordinary request breaks the main connection.

@@ -8,12 +8,12 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, Generic
+from typing import Any
 
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, RangeSize
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
-from hourglass.chain.events.watcher import RETRY_CEILING_S, E, HeadAdvanced, Reorged, watch
+from hourglass.chain.events.watcher import RETRY_CEILING_S, HeadAdvanced, Reorged, watch
 from hourglass.chain.port import Block, Chain, EventContract, EventSource
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
@@ -84,7 +84,7 @@ log = Logger()
 
 
 @dataclass(frozen=True, slots=True)
-class BackfillBatch(Generic[E]):
+class BackfillBatch[E]:
     """A batch of past events. It starts at block `first` and ends just before the previous, more recent batch."""
 
     first: BlockNumber
@@ -121,14 +121,14 @@ class BackfillHorizon:
         return False
 
 
-async def watch_with_backfill(
+async def watch_with_backfill[E](
     chain: EventSource[E],
     first: BlockNumber,
     earliest: BlockNumber,
     poll_interval_s: float,
     confirmations: int = 0,
     heads: HeadNotifier | None = None,
-) -> AsyncGenerator[E | Reorged | HeadAdvanced | BackfillBatch[E], None]:
+) -> AsyncGenerator[E | Reorged | HeadAdvanced | BackfillBatch[E]]:
     """Yield events from block `first` onward like `watch`, and backfill to `earliest` after the first HeadAdvanced.
 
     `first` should be FIRST_BLOCKS before the latest confirmed block. Events too old to affect open work are read
@@ -150,12 +150,12 @@ async def watch_with_backfill(
                 yield seen
 
 
-async def backfill_events(
+async def backfill_events[E](
     chain: EventSource[E],
     first: BlockNumber,
     last: BlockNumber,
     poll_interval_s: float,
-) -> AsyncGenerator[BackfillBatch[E], None]:
+) -> AsyncGenerator[BackfillBatch[E]]:
     """Yield past events in batches, from block `last` back to block `first`.
 
     Endpoint errors are retried indefinitely.
@@ -198,7 +198,7 @@ async def backfill_events(
     yield BackfillBatch(first, (), is_old=True, is_last=True)
 
 
-async def _fetch_block(chain: EventSource[E], number: BlockNumber) -> Block:
+async def _fetch_block[E](chain: EventSource[E], number: BlockNumber) -> Block:
     block = await chain.block(number)
     if block is None:
         raise ChainError(
@@ -208,9 +208,9 @@ async def _fetch_block(chain: EventSource[E], number: BlockNumber) -> Block:
     return block
 
 
-async def _interleave(
-    live: AsyncGenerator[E | Reorged | HeadAdvanced, None], backfill: AsyncGenerator[BackfillBatch[E], None]
-) -> AsyncGenerator[E | Reorged | HeadAdvanced | BackfillBatch[E], None]:
+async def _interleave[E](
+    live: AsyncGenerator[E | Reorged | HeadAdvanced], backfill: AsyncGenerator[BackfillBatch[E]]
+) -> AsyncGenerator[E | Reorged | HeadAdvanced | BackfillBatch[E]]:
     """Interleave the live stream with the backfill, then continue with the live stream alone."""
     following = asyncio.ensure_future(anext(live))
     reading = asyncio.ensure_future(anext(backfill, None))

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
 from itertools import pairwise, takewhile
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.endpoints.followed_state import FollowedState
@@ -80,17 +80,13 @@ class HeadAdvanced:
     """The recent block time in seconds, or 0 if it is not known yet."""
 
 
-E = TypeVar("E")
-"""An event of any contract, with its position in the chain."""
-
-
-async def watch(
+async def watch[E](
     chain: EventSource[E],
     first: BlockNumber,
     poll_interval_s: float,
     confirmations: int = 0,
     heads: HeadNotifier | None = None,
-) -> AsyncGenerator[E | Reorged | HeadAdvanced, None]:
+) -> AsyncGenerator[E | Reorged | HeadAdvanced]:
     """Yield all events from block `first` onward, indefinitely, once their blocks have enough confirmations.
 
     The watcher polls every `poll_interval_s`, except between the slots of a regular chain, and whenever `heads`
@@ -128,7 +124,7 @@ class _PendingReread(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Watcher(Generic[E]):
+class _Watcher[E]:
     chain: EventSource[E]
     followed: FollowedBlocks
     polls: PollSchedule

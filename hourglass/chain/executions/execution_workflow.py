@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from hourglass.workflow.definition import RegisteredWorkflow
 
 
-async def fetch_execution_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
+async def fetch_execution_workflow(chain: Chain, execution: ExecutionId) -> RegisteredWorkflow:
     """Return the workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME) for an unknown execution."""
     view = await chain.execution(execution)
     workflow = None if view is None else await chain.workflow(view.workflow_id)
@@ -22,8 +22,8 @@ async def fetch_execution_workflow(chain: "Chain", execution: ExecutionId) -> "R
 
 
 async def versions_back_from(
-    chain: "Chain", latest: "RegisteredWorkflow", count: int
-) -> AsyncIterator["RegisteredWorkflow"]:
+    chain: Chain, latest: RegisteredWorkflow, count: int
+) -> AsyncIterator[RegisteredWorkflow]:
     """Yield a version and its predecessors, at most `count` in all. Raises ChainError."""
     yield latest
     identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name

@@ -39,7 +39,7 @@ class Judges:
     guards: Collection[Address] = ()
 
     @classmethod
-    async def of_consumer(cls, chain: ChainState, consumer: Address, head: Block) -> "Judges":
+    async def of_consumer(cls, chain: ChainState, consumer: Address, head: Block) -> Judges:
         """Return a consumer with its policy and its guard, if it has them. Raises ChainError."""
         policy = await read_policy(chain, consumer, head)
         guard = await read_guard(chain, consumer, head)

@@ -71,7 +71,7 @@ class PastExecution:
         """The execution, as the subject of a sentence."""
         return f"Execution 0x{self.view.execution_id.hex()} of the event"
 
-    def list_results(self) -> list["PastResult"]:
+    def list_results(self) -> list[PastResult]:
         """Return the execution's own results, whether or not they repeat earlier ones."""
         return [PastResult(self, index) for index in self.results]
 
@@ -272,7 +272,7 @@ class _Outcome:
     plan: ResumePlan
 
     @classmethod
-    def of(cls, execution: PastExecution, plan: ResumePlan) -> "_Outcome":
+    def of(cls, execution: PastExecution, plan: ResumePlan) -> _Outcome:
         results = {}
         for own in execution.list_results():
             kept = plan.kept.get(own.name)

@@ -57,5 +57,5 @@ async def _view(chain: Chain, name: str, address: Address, function: str, *argum
     call = contract.encode_call(function, *arguments)
     try:
         return contract.decode_result(function, await chain.call_latest(address, call))[0]
-    except (RevertedError, ValueError):
+    except RevertedError, ValueError:
         return None

@@ -73,7 +73,7 @@ class AtCostVault(FeeVault):
     SPENDER_EVENTS: ClassVar = "SpenderAllowed", "Sponsored"
 
     @classmethod
-    async def at(cls, chain: EvmChain, address: Address) -> "AtCostVault | None":
+    async def at(cls, chain: EvmChain, address: Address) -> AtCostVault | None:
         """Return the vault at this address, or None if it is of an earlier kind."""
         read = partial(chain.view_or_none, load_contract(CONTRACT), address)
         if await read("MAX_BUDGETS_PER_DAY") is not None:
@@ -81,12 +81,12 @@ class AtCostVault(FeeVault):
         return None if await read("MARGIN_GAS") is None else cls(chain, address, has_overdraft=False)
 
     @classmethod
-    async def current(cls, chain: EvmChain) -> "AtCostVault | None":
+    async def current(cls, chain: EvmChain) -> AtCostVault | None:
         """Return the state machine's vault, or None if it has none or one of an earlier kind."""
         vault = await FeeVault.find(chain)
         return None if vault is None else await cls.at(chain, vault.address)
 
-    async def find_replaced(self) -> "list[AtCostVault]":
+    async def find_replaced(self) -> list[AtCostVault]:
         """Return the at-cost vaults before this one, latest first, or none if this one is not current.
 
         A payer's choice carries over from the latest vault that holds one, because a payer may never use a vault.

@@ -88,7 +88,7 @@ class GasDeposits:
     address: Address = GAS_DEPOSITS
 
     @classmethod
-    async def of_sponsor(cls, chain: Chain, sponsor: Address) -> "GasDeposits":
+    async def of_sponsor(cls, chain: Chain, sponsor: Address) -> GasDeposits:
         """Return the contract that a sponsor uses, at the head: the latest build that has its terms."""
         head = await chain.head()
         for address in (GAS_DEPOSITS, *EARLIER_GAS_DEPOSITS):
@@ -185,7 +185,7 @@ async def read_view(chain: Chain, target: Address, view: str, abi: str = "Guarde
     try:
         raw = await chain.call_at_block(target, contract.encode_call(view), await chain.head())
         return contract.decode_result(view, raw)[0]
-    except (RevertedError, ValueError):
+    except RevertedError, ValueError:
         return None
 
 

@@ -39,7 +39,7 @@ class PoolTable:
     """The contracts' `CurveType`."""
 
     @classmethod
-    def of(cls, members: AnyTable) -> "PoolTable":
+    def of(cls, members: AnyTable) -> PoolTable:
         """Return the identity of an operator table."""
         avs, number = members.operator_set
         return cls(avs, number, members.reference_timestamp, int(members.curve))
@@ -116,7 +116,7 @@ class AbsenceReport:
     absences: tuple[Absence, ...]
 
     @classmethod
-    def decode(cls, fields: Sequence[Any]) -> "AbsenceReport":
+    def decode(cls, fields: Sequence[Any]) -> AbsenceReport:
         """Build a report from the `report` field of an `AbsencesReported` event."""
         pool, since_day, until, reporter, absences = fields
         return cls(pool, since_day, until, reporter, tuple(Absence(*absence) for absence in absences))

@@ -83,18 +83,18 @@ class FeeVault(DeployedContract):
     contract: Contract = field(default_factory=partial(load_contract, "FeeVault"), init=False)
 
     @classmethod
-    async def find(cls, chain: EvmChain) -> "FeeVault | None":
+    async def find(cls, chain: EvmChain) -> FeeVault | None:
         """Return the state machine's current fee vault, or None if it has none."""
         (address,) = await chain.view(chain.machine, chain.state_machine, "feeVault")
         return None if address == ZERO_ADDRESS else cls(chain, address)
 
     @classmethod
-    async def find_installed(cls, chain: EvmChain, first: BlockNumber, last: BlockNumber) -> "list[FeeVault]":
+    async def find_installed(cls, chain: EvmChain, first: BlockNumber, last: BlockNumber) -> list[FeeVault]:
         """Return the vaults that the state machine switched to in these blocks. An execution keeps its vault."""
         return [cls(chain, address) for address in await find_installed_vaults(chain, first, last)]
 
     @classmethod
-    async def find_or_raise(cls, chain: EvmChain) -> "FeeVault":
+    async def find_or_raise(cls, chain: EvmChain) -> FeeVault:
         """Return the state machine's fee vault. Raises ConfigError(NO_FEE_VAULT) if there is none."""
         vault = await cls.find(chain)
         if vault is None:

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.log_bloom import may_have_events
@@ -20,8 +20,7 @@ from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
 from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS, LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
 
-T = TypeVar("T")
-LogDecoder = Callable[[list[Any]], tuple[T, ...]]
+type LogDecoder[T] = Callable[[list[Any]], tuple[T, ...]]
 """A function that decodes the raw logs of one contract."""
 
 
@@ -145,7 +144,7 @@ class EventReader:
         """Return the state machine's events in the block with this exact hash (EIP-234)."""
         return (await self._followed_events_in_block(block)).own
 
-    async def contract_events(
+    async def contract_events[T](
         self, contract: Address, first: BlockNumber, last: BlockNumber, convert: LogDecoder[T]
     ) -> tuple[T, ...]:
         """Return another contract's events in a block range, decoded with `convert`."""
@@ -155,7 +154,7 @@ class EventReader:
         events = await self._followed_events_in_range(first, last)
         return self.calls.decode(convert, events.others.get(contract, []))
 
-    async def contract_events_in_block(
+    async def contract_events_in_block[T](
         self, contract: Address, block: Block, convert: LogDecoder[T]
     ) -> tuple[T, ...]:
         """Return another contract's events in the block with this exact hash.
@@ -251,11 +250,11 @@ class EventReader:
             return ()
         return self.calls.decode(lambda receipt: decoding.decode_chain_logs(receipt["logs"]), response)
 
-    async def logs(self, query: dict[str, Any], convert: LogDecoder[T]) -> tuple[T, ...]:
+    async def logs[T](self, query: dict[str, Any], convert: LogDecoder[T]) -> tuple[T, ...]:
         """Run an `eth_getLogs` query and decode the logs with `convert`."""
         return self.calls.decode(partial(self._check_blooms_and_decode, convert), await self._get_logs(query))
 
-    def _check_blooms_and_decode(self, convert: Callable[[list[Any]], T], logs: list[Any]) -> T:
+    def _check_blooms_and_decode[T](self, convert: Callable[[list[Any]], T], logs: list[Any]) -> T:
         """Decode logs, and use them to check the chain's Bloom filters.
 
         If a skipped block has a log of a contract that its Bloom filter lacks, the reader stops using Bloom filters.

@@ -120,7 +120,7 @@ class HandlerReads:
         response = await isolated(self.calls.rpc).request("eth_call", call, block_hash_param(block), override)
         return self.calls.decode(parse_hex_bytes, response)
 
-    async def simulate_at(self, request: "Simulation", block: Block) -> list[CallOutcome | None]:
+    async def simulate_at(self, request: Simulation, block: Block) -> list[CallOutcome | None]:
         """Make calls from a forwarder. Single calls could give other results, so there is no fallback to them."""
         forwarder, gas, calls = request
         data = "0x" + call_batches.encode_calls(calls, gas)[0].hex()
@@ -148,7 +148,7 @@ class HandlerReads:
             parse_hex_quantity, "eth_getTransactionCount", str(account), at
         )
 
-    async def mined_transaction(self, tx_hash: TxHash) -> "Transaction | None":
+    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
         """Return a transaction with the outcome from its receipt, or None if the endpoint lacks either."""
         from hourglass.chain.reading.handler_values import decode_transaction  # few commands need it
 

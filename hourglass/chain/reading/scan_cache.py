@@ -125,7 +125,7 @@ class ScanCache:
     Endpoints differ in the logs that they keep and the ranges that they serve, so each has its own rows and limit.
     """
 
-    def __init__(self, config: "ConnectionConfig") -> None:
+    def __init__(self, config: ConnectionConfig) -> None:
         sources = config.quorum, config.rpc_url, config.fallback_rpc_urls
         self._name = keccak(repr(sources).encode())[:16].hex()
         self._store = ScanStore()
@@ -206,7 +206,9 @@ class ScanCache:
         parts = []
         gaps = []
         start = first
-        for low, high, logs in (*sorted(rows, key=lambda row: row[0]), (last + 1, last + 1, [])):
+        rows.sort(key=lambda row: row[0])
+        rows.append((last + 1, last + 1, []))  # closes a gap at the end
+        for low, high, logs in rows:
             if start < low:
                 gaps.append((start, low - 1))
             parts.append((max(start, low), _between(logs, max(start, low), last)))

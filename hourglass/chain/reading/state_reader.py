@@ -45,8 +45,8 @@ class StateReader:
     """Reads one state machine's state, and caches immutable values."""
 
     calls: ContractCalls
-    read_logs: "ReadLogs"
-    eigenlayer: "EigenLayerTables | None" = None
+    read_logs: ReadLogs
+    eigenlayer: EigenLayerTables | None = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     aggregator_urls: tuple[str, ...] = ()
     configured_url: str | None = field(default=None, repr=False)
@@ -54,15 +54,15 @@ class StateReader:
     _workflow_reads: CoalescedReads[WorkflowId, RegisteredWorkflow | None] = field(
         default_factory=CoalescedReads, init=False
     )
-    _tables: dict[int, BoundedCache[TableId, "AnyTable"]] = field(default_factory=dict, init=False)
+    _tables: dict[int, BoundedCache[TableId, AnyTable]] = field(default_factory=dict, init=False)
     """Recently verified operator tables, by curve. A published table never changes."""
-    _table_reads: CoalescedReads[TableId, "AnyTable"] = field(default_factory=CoalescedReads, init=False)
+    _table_reads: CoalescedReads[TableId, AnyTable] = field(default_factory=CoalescedReads, init=False)
     _verifier: Address | None = field(default=None, init=False)
     """The cached address of the BN254 certificate verifier, which never changes."""
     _stake_chains: BoundedCache[Address, int | None] = field(
         default_factory=partial(BoundedCache, MAX_VERIFIERS), init=False
     )
-    _own_tables: "OwnTables | None" = field(default=None, init=False)
+    _own_tables: OwnTables | None = field(default=None, init=False)
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow | None:
         """Return a registered workflow.
@@ -160,9 +160,8 @@ class StateReader:
 
     async def aggregators(self) -> tuple[Address, ...]:
         """Return the registered aggregators in the contract's order."""
-        listed: tuple[Address, ...]
         (listed,) = await self.calls.read("aggregators")
-        return listed
+        return tuple(listed)
 
     async def has_own_tables(self) -> bool:
         """Return True if the AVS keeps its own operator tables, instead of using EigenLayer's or a local network's."""
@@ -195,7 +194,7 @@ class StateReader:
 
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
-    ) -> "AnyTable":
+    ) -> AnyTable:
         """Return an operator table, rebuilt and verified against its certificate verifier. Tables are cached."""
         table_id = (operator_set, reference_timestamp)
         if (table := self.cached_table(*table_id)) is not None:
@@ -206,7 +205,7 @@ class StateReader:
 
     def cached_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
-    ) -> "AnyTable | None":
+    ) -> AnyTable | None:
         """Return an operator table if it is in memory."""
         table_id = (operator_set, reference_timestamp)
         return next((known[table_id] for known in self._tables.values() if table_id in known), None)
@@ -228,12 +227,12 @@ class StateReader:
             index for index, (is_stored,) in zip(sorted_indices, results, strict=True) if is_stored
         )
 
-    async def _read_and_cache_table(self, table_id: TableId) -> "AnyTable":
+    async def _read_and_cache_table(self, table_id: TableId) -> AnyTable:
         table = await self._read_table(table_id)
         self._tables.setdefault(table.curve, BoundedCache(MAX_TABLES))[table_id] = table
         return table
 
-    async def _read_table(self, table_id: TableId) -> "AnyTable":
+    async def _read_table(self, table_id: TableId) -> AnyTable:
         """Read an operator table from the ECDSA verifier if that verifier has it, and otherwise from the BN254
         verifier.
         """
@@ -263,7 +262,7 @@ class StateReader:
 
     async def _read_table_from_verifier(
         self, verifier: Address, is_ecdsa: bool, table_id: TableId
-    ) -> "AnyTable":
+    ) -> AnyTable:
         from hourglass.chain.tables.copies import TableCopies
         from hourglass.chain.tables.roots import root_is_disabled
         from hourglass.chain.tables.verifier import read_ecdsa_table, read_table

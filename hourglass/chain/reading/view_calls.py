@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.catalogue import decode_bundled_error
@@ -28,8 +28,6 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, Digest
-
-T = TypeVar("T")
 
 UNKNOWN_ID_ERRORS = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
 """The state machine's errors for unknown IDs. They are treated as "not found" and not as failures."""
@@ -149,7 +147,7 @@ class ContractCalls:
             (since,) = contract.decode_result(
                 "since", await self.call_at_block(account, contract.encode_call("since"), block)
             )
-        except (RevertedError, ValueError):
+        except RevertedError, ValueError:
             return None
         except ChainError as error:
             # A contract without this function may use up all gas.
@@ -261,7 +259,7 @@ class ContractCalls:
             parse_hex_bytes, "eth_call", {"to": str(to), "data": "0x" + data.hex()}, at
         )
 
-    async def request_decoded(self, convert: Callable[[Any], T], method: str, *parameters: Any) -> T:
+    async def request_decoded[T](self, convert: Callable[[Any], T], method: str, *parameters: Any) -> T:
         """Send an RPC request and decode the result. Raises ChainError, or RevertedError if a contract reverts."""
         return self.decode(convert, await self.request(method, *parameters))
 
@@ -272,7 +270,7 @@ class ContractCalls:
         except RpcRefusedError as error:
             raise self.translate_error(method, error) from error
 
-    def decode(self, convert: Callable[[Any], T], response: Any) -> T:
+    def decode[T](self, convert: Callable[[Any], T], response: Any) -> T:
         """Decode an RPC result with `convert`. Raises ChainError(CHAIN_UNREACHABLE) if the result is malformed."""
         try:
             return convert(response)

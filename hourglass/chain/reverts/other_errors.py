@@ -50,6 +50,6 @@ def _project_contracts(here: Path) -> tuple[Contract, ...]:
                 entry for entry in json.loads(path.read_text("utf-8"))["abi"] if entry["type"] == "error"
             ]
             contracts += [Contract(errors, b"")] if errors else []
-    except (ConfigError, OSError, ValueError, LookupError, TypeError):
+    except ConfigError, OSError, ValueError, LookupError, TypeError:
         pass  # The caller then shows the raw revert data.
     return tuple(contracts)

@@ -63,7 +63,7 @@ class TableChecker:
         self._known: BoundedCache[TableId, _Known] = BoundedCache(MAX_TABLES)
 
     async def accepts(
-        self, chain: "EvmChain", table: TableId, verifier: Address | None = None, guard: Address | None = None
+        self, chain: EvmChain, table: TableId, verifier: Address | None = None, guard: Address | None = None
     ) -> bool | None:
         """Return whether the verifier and `guard` accept a table, or None for an unknown set. Raises ChainError."""
         facts = await self.read(chain, table, verifier, guard)
@@ -72,7 +72,7 @@ class TableChecker:
         return judge_table(facts, TableLimits(resumed_at=facts.resumed_at)).is_accepted
 
     async def read(
-        self, chain: "EvmChain", table: TableId, verifier: Address | None = None, guard: Address | None = None
+        self, chain: EvmChain, table: TableId, verifier: Address | None = None, guard: Address | None = None
     ) -> TableFacts | None:
         """Implement `TableCheck`. Without `verifier`, reads the state machine's verifier and limits."""
         now = asyncio.get_running_loop().time()
@@ -94,7 +94,7 @@ class TableChecker:
         return replace(known.facts, is_disabled=is_valid is False)
 
 
-async def _is_outdated(chain: "EvmChain", table: TableId, known: _Known, now: float) -> bool:
+async def _is_outdated(chain: EvmChain, table: TableId, known: _Known, now: float) -> bool:
     facts = known.facts
     # A lagging endpoint can make a table seem missing or empty, so neither is cached.
     if not facts.total_stake or now >= known.found_at + STORED_TTL_S:
@@ -105,7 +105,7 @@ async def _is_outdated(chain: "EvmChain", table: TableId, known: _Known, now: fl
     return await read_latest_timestamp(chain, known.verifier, table.operator_set) != facts.latest
 
 
-async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, now: float) -> _Known | None:
+async def _look_up(chain: EvmChain, table: TableId, verifier: Address | None, now: float) -> _Known | None:
     """Read the facts that rarely change, except with a new table."""
     receiver = None
     contract = load_contract("OperatorTable")

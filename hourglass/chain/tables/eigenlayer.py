@@ -144,7 +144,7 @@ class EigenLayerTables:
         return table
 
     async def _read_without_archive(
-        self, wanted: "_Commitment", copies: TableCopies, cause: ChainError
+        self, wanted: _Commitment, copies: TableCopies, cause: ChainError
     ) -> OperatorTable:
         """Return the first candidate that matches the root. Raises ChainError with the outcome of each candidate."""
         candidates = [("the latest state", partial(self._rebuild_at_head, wanted))] + [
@@ -167,7 +167,7 @@ class EigenLayerTables:
         failure.advice = ARCHIVE_ADVICE if isinstance(cause, MissingStateError) else cause.advice
         raise failure from cause
 
-    async def _rebuild_at_head(self, wanted: "_Commitment") -> OperatorTable:
+    async def _rebuild_at_head(self, wanted: _Commitment) -> OperatorTable:
         members = await self._read_weights(wanted.operator_set, None)
         _, count, _, totals = wanted.info
         # Stake has usually changed since the reference block. Noticing that here saves one request per member.
@@ -176,7 +176,7 @@ class EigenLayerTables:
             raise ChainError(Reason.TABLE_MISMATCH, f"{wanted.where}: the total stake has changed.")
         return wanted.verify(await self._read_operators(wanted.operator_set, None, members))
 
-    async def _verify_copy(self, wanted: "_Commitment", load: LoadCopy) -> OperatorTable:
+    async def _verify_copy(self, wanted: _Commitment, load: LoadCopy) -> OperatorTable:
         # Verify before looking up the addresses, so that a false copy costs no RPC request.
         table = wanted.verify(decode_copy(await load(), wanted.info[1]))
 
@@ -193,7 +193,6 @@ class EigenLayerTables:
         Keys never change owner, so the lookup uses the latest block.
         """
         registrar = _ViewCaller(self.call_core, self.core, self.contracts.key_registrar, None)
-        operator: Address
         operator, _ = await self._call_registrar(
             registrar, "getOperatorFromSigningKey", operator_set, bytes(key)
         )
@@ -201,7 +200,7 @@ class EigenLayerTables:
             raise ChainError(
                 Reason.TABLE_MISMATCH, f"{operator_set}: the key 0x{key.hex()} is not registered."
             )
-        return operator
+        return Address(operator)
 
     async def _read_weights(self, operator_set: OperatorSetId, block: BlockNumber | None) -> MemberWeights:
         registry = _ViewCaller(self.call_core, self.core, self.contracts.cross_chain_registry, block)
@@ -228,7 +227,7 @@ class EigenLayerTables:
 
     async def _read_operator(
         self,
-        registrar: "_ViewCaller",
+        registrar: _ViewCaller,
         operator_set: OperatorSetId,
         member: Address,
         weights: tuple[StakeWeight, ...],
@@ -251,7 +250,7 @@ class EigenLayerTables:
             ) from error
 
     async def _call_registrar(
-        self, registrar: "_ViewCaller", function: str, *arguments: Any
+        self, registrar: _ViewCaller, function: str, *arguments: Any
     ) -> tuple[Any, ...]:
         """Call the key registrar, with a concurrency limit and retries. Raises ChainError."""
         clock = asyncio.get_running_loop().time

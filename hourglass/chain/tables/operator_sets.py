@@ -30,8 +30,8 @@ def table_interval_s(chain_id: int, is_own: bool) -> int:
 
 
 async def operator_set_state(
-    chain: "EvmChain", operator_set: OperatorSetId, *, with_members: bool = True
-) -> "OperatorSetState":
+    chain: EvmChain, operator_set: OperatorSetId, *, with_members: bool = True
+) -> OperatorSetState:
     """Return an operator set's latest table and its validity limits.
 
     Raises ChainError, also if the table exists but cannot be read. Without `with_members`, the state has no `table`,
@@ -68,7 +68,7 @@ async def operator_set_state(
     )
 
 
-async def require_table(chain: "EvmChain", state: "OperatorSetState") -> "AnyTable | None":
+async def require_table(chain: EvmChain, state: OperatorSetState) -> AnyTable | None:
     """Return the table in `state`, or None if the set has no table with stake.
 
     Raises ChainError with the cause and its remedy if the table is disabled, or the verifier does not list it.
@@ -79,10 +79,10 @@ async def require_table(chain: "EvmChain", state: "OperatorSetState") -> "AnyTab
 
 
 async def read_earlier_tables(
-    chain: "EvmChain",
+    chain: EvmChain,
     operator_set: OperatorSetId,
     logs_since: Callable[[int, Address, tuple[bytes, ...]], Awaitable[list[ChainLog]]],
-) -> dict[ReferenceTimestamp, "AnyTable | None"]:
+) -> dict[ReferenceTimestamp, AnyTable | None]:
     """Return the tables before the latest that the verifier still accepts. One that cannot be rebuilt is None.
 
     Of EigenLayer's tables, only those since the state machine's deployment are found. Empty tables are left out,
@@ -115,7 +115,7 @@ async def read_earlier_tables(
 
 
 async def _list_replaced_tables(
-    chain: "EvmChain", verifier: Address, operator_set: OperatorSetId, newest: int, oldest: int
+    chain: EvmChain, verifier: Address, operator_set: OperatorSetId, newest: int, oldest: int
 ) -> list[ReferenceTimestamp]:
     """Return the timestamps of an own verifier's tables with rows, from `oldest` until before `newest`.
 
@@ -141,7 +141,7 @@ def _count_operators(table_updated: Mapping[str, Any], *, is_ecdsa: bool) -> int
     return int(count)
 
 
-async def table_limits(chain: "EvmChain", operator_set: OperatorSetId) -> "OperatorSetState":
+async def table_limits(chain: EvmChain, operator_set: OperatorSetId) -> OperatorSetState:
     """Return a state with only the lifetime and renewal interval of the set's tables. Raises ChainError."""
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
@@ -163,7 +163,7 @@ async def table_limits(chain: "EvmChain", operator_set: OperatorSetId) -> "Opera
     )
 
 
-async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow") -> None:
+async def require_valid_tables(chain: EvmChain, workflow: RegisteredWorkflow) -> None:
     """Raise ChainError(TABLE_DISABLED) if an initial phase would use an operator table whose root is disabled.
 
     The state machine does not check this, so it would start a phase that can never be certified.
@@ -178,7 +178,7 @@ async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow"
             )
 
 
-async def read_bn254_cutoff(chain: "EvmChain") -> ChainTime | None:
+async def read_bn254_cutoff(chain: EvmChain) -> ChainTime | None:
     """Return the last timestamp at which BN254 signatures are accepted, or None if no cutoff is set or supported."""
     try:
         (last_second,) = await chain.view(chain.machine, chain.state_machine, "bn254End")
@@ -187,7 +187,7 @@ async def read_bn254_cutoff(chain: "EvmChain") -> ChainTime | None:
     return ChainTime(last_second) if last_second else None
 
 
-async def max_table_age(chain: "EvmChain") -> int | None:
+async def max_table_age(chain: EvmChain) -> int | None:
     """Return the state machine's limit on a table's age in seconds: 0 if it is off, None before version 0.6.0."""
     try:
         (age_s,) = await chain.view(chain.machine, chain.state_machine, "maxTableAge")
@@ -196,7 +196,7 @@ async def max_table_age(chain: "EvmChain") -> int | None:
     return int(age_s)
 
 
-async def latest_table_info(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
+async def latest_table_info(chain: EvmChain, operator_set: OperatorSetId) -> tuple[Address, int, bool]:
     """Return the set's verifier, the timestamp of its latest table (0 if none), and whether it uses ECDSA keys."""
     (bn254,) = await chain.view(chain.machine, chain.state_machine, "verifier")
     if any(bn254) and (newest := await read_latest_timestamp(chain, bn254, operator_set)):
@@ -206,7 +206,7 @@ async def latest_table_info(chain: "EvmChain", operator_set: OperatorSetId) -> t
     return (ecdsa, newest, True) if newest else (bn254, 0, False)
 
 
-async def read_latest_timestamp(chain: "EvmChain", verifier: Address, operator_set: OperatorSetId) -> int:
+async def read_latest_timestamp(chain: EvmChain, verifier: Address, operator_set: OperatorSetId) -> int:
     """Return the timestamp of the verifier's latest table for the set, or 0. Works with BN254 and ECDSA verifiers."""
     (newest,) = await chain.view(
         load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", operator_set
@@ -215,8 +215,8 @@ async def read_latest_timestamp(chain: "EvmChain", verifier: Address, operator_s
 
 
 async def _read_members(
-    chain: "EvmChain", operator_set: OperatorSetId, timestamp: ReferenceTimestamp, has_stake: bool
-) -> "AnyTable | None":
+    chain: EvmChain, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, has_stake: bool
+) -> AnyTable | None:
     """Return the full table. Returns None only on the contracts' evidence: it is empty, disabled or not listed."""
     try:
         return await chain.operator_table(operator_set, timestamp)
@@ -231,8 +231,8 @@ async def _read_members(
 
 
 async def _read_earlier_table(
-    chain: "EvmChain", operator_set: OperatorSetId, timestamp: ReferenceTimestamp
-) -> "AnyTable | None":
+    chain: EvmChain, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+) -> AnyTable | None:
     """Return the full table, or None if it is unknown. The caller must report an unknown table."""
     try:
         return await _read_members(chain, operator_set, timestamp, has_stake=True)

@@ -89,7 +89,7 @@ class OwnVerifier(DeployedContract):
     """Implements `TableRefresher` for a deployed verifier of either curve."""
 
     @classmethod
-    def at(cls, chain: EvmChain, address: Address) -> "OwnVerifier":
+    def at(cls, chain: EvmChain, address: Address) -> OwnVerifier:
         """Return a client. Both curves' verifiers have the functions that it calls."""
         return cls(chain, address, load_contract(BN254_VERIFIER))
 

@@ -26,7 +26,7 @@ class Roster:
     is_ecdsa: bool
 
     @classmethod
-    async def open(cls, verifier: OwnVerifier, key: OperatorSetId) -> "Roster":
+    async def open(cls, verifier: OwnVerifier, key: OperatorSetId) -> Roster:
         """Return the roster from which the verifier makes the set's tables."""
         manager = await verifier.read_one("allocationManager")
         registrar = await verifier.read_one("keyRegistrar")

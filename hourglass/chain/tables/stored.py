@@ -71,7 +71,7 @@ class VerifierAtBlock:
     block: Block
 
     @classmethod
-    async def at_head(cls, chain: Chain, address: Address) -> "VerifierAtBlock":
+    async def at_head(cls, chain: Chain, address: Address) -> VerifierAtBlock:
         """Return the verifier at the head block that the endpoint quorum shares."""
         return cls(chain, address, await chain.agreed_head())
 

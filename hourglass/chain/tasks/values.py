@@ -52,7 +52,7 @@ class TaskView:
     reference_timestamp: ReferenceTimestamp
     payload: bytes
     result: bytes
-    curve: "CurveType"
+    curve: CurveType
     threshold: BasisPoints | None
     """The required share of stake, or None if the operator set requires no consensus and any positive stake is enough.
     """

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class SigningAccount(EcdsaSigner, Protocol):
     """A secp256k1 account that pays for transactions and signs digests, wherever its key is kept."""
 
-    async def sign_transaction(self, transaction: "UnsignedTx") -> bytes:
+    async def sign_transaction(self, transaction: UnsignedTx) -> bytes:
         """Return the signed raw transaction for `eth_sendRawTransaction`. Raises SignerError if signing fails."""
         ...
 
@@ -39,7 +39,7 @@ class Account:
         """Sign a digest locally and return the 65-byte signature."""
         return sign_digest(self.secret, digest)
 
-    async def sign_transaction(self, transaction: "UnsignedTx") -> bytes:
+    async def sign_transaction(self, transaction: UnsignedTx) -> bytes:
         """Sign a transaction locally and return the raw transaction."""
         from hourglass.chain.transactions.encoding import signed_transaction
 
@@ -79,7 +79,7 @@ async def open_account(config: KeyConfig) -> SigningAccount:
     return account
 
 
-def _web3signer_account(config: Web3SignerConfig) -> "Web3SignerAccount":
+def _web3signer_account(config: Web3SignerConfig) -> Web3SignerAccount:
     # Imported lazily, because commands that use a key file do not need an HTTP client.
     from hourglass.chain.transactions.web3signer import Web3SignerAccount
 
@@ -107,7 +107,7 @@ def _parse_hex_key(file: Path, text: str) -> bytes:
 
     try:
         return parse_secret(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         # The exception is not chained, because the cause contains the key text.
         raise unusable_key_error(
             f"{file} holds neither a keystore nor {2 * WORD_BYTES} hexadecimal digits."

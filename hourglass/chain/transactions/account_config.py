@@ -28,7 +28,7 @@ class Web3SignerConfig(StrictModel):
         return UrlRule(if_credentials="use a client certificate instead")(value).rstrip("/")
 
     @model_validator(mode="after")
-    def _validate_tls_files(self) -> "Web3SignerConfig":
+    def _validate_tls_files(self) -> Web3SignerConfig:
         if (self.client_certificate_file is None) != (self.client_key_file is None):
             raise ValueError("set both client_certificate_file and client_key_file, or neither")
         files = (self.ca_file, self.client_certificate_file)
@@ -54,7 +54,7 @@ class KeyConfig(StrictModel):
     web3signer: Web3SignerConfig | None = None
 
     @model_validator(mode="after")
-    def _require_exactly_one_source(self) -> "KeyConfig":
+    def _require_exactly_one_source(self) -> KeyConfig:
         if (self.file is None) == (self.web3signer is None):
             raise ValueError("use either file or web3signer")
         passwords = sum(source is not None for source in (self.password_file, self.password_env))

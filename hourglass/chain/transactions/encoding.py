@@ -3,8 +3,6 @@
 eth-account does the same, but importing it takes a third of a node's startup time. A test compares the two.
 """
 
-from typing import TypeAlias
-
 from hourglass.certificate.ecdsa import V_OFFSET, sign_digest
 from hourglass.chain.transactions.plan import UnsignedTx
 from hourglass.common.keccak import keccak
@@ -16,7 +14,7 @@ STRING = 0x80
 LIST = 0xC0
 MAX_SHORT_LENGTH = 55
 """Maximum payload length that RLP encodes in the first byte."""
-Item: TypeAlias = "int | bytes | tuple[Item, ...]"
+type Item = int | bytes | tuple[Item, ...]
 
 
 def rlp_encode(item: Item) -> bytes:

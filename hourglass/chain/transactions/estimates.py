@@ -64,7 +64,7 @@ class GasEstimateCache:
     )
     """The time and gas of the latest simulation for each cache key."""
 
-    def lookup(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
+    def lookup(self, calls: Sequence[SubmitPhaseResult], now: float) -> list[int] | None:
         """Return the cached gas estimate of each call.
 
         Returns None if any call has no recent estimate, has a digest that is unusually costly to hash, or may already
@@ -78,7 +78,7 @@ class GasEstimateCache:
             estimates.append(gas)
         return estimates
 
-    def record(self, calls: "Sequence[SubmitPhaseResult]", used: Sequence[int | None], now: float) -> None:
+    def record(self, calls: Sequence[SubmitPhaseResult], used: Sequence[int | None], now: float) -> None:
         """Cache the gas of calls that were simulated in one batch. An entry of None in `used` means a revert."""
         highest: dict[CacheKey, int] = {}
         for index, (call, gas) in enumerate(zip(calls, used, strict=True)):
@@ -96,11 +96,11 @@ class GasEstimateCache:
         self._latest.clear()
 
 
-def _cache_key(call: "SubmitPhaseResult") -> CacheKey:
+def _cache_key(call: SubmitPhaseResult) -> CacheKey:
     return call.gas_profile_key, len(call.calldata)
 
 
-def _is_costly_to_hash(call: "SubmitPhaseResult") -> bool:
+def _is_costly_to_hash(call: SubmitPhaseResult) -> bool:
     from hourglass.bls.curve import count_hash_iterations
     from hourglass.certificate.certificates import Certificate
     from hourglass.certificate.digests import certificate_digest
@@ -121,7 +121,7 @@ class GasEstimates:
     """True if the state machine has the `batch` function, or None if that has not been checked yet."""
     cache: GasEstimateCache = field(default_factory=GasEstimateCache, init=False)
 
-    async def estimate_gas(self, call: "Call", sender: Address, after_pool: bool = False) -> int:
+    async def estimate_gas(self, call: Call, sender: Address, after_pool: bool = False) -> int:
         """Estimate the gas that a call needs. Raises RevertedError if the call would revert.
 
         With `after_pool`, the estimate also covers a block that puts the call before the pending transactions. The call
@@ -135,7 +135,7 @@ class GasEstimates:
                 gas = max(gas, await self._estimate_at(call, sender, "latest"))
         return gas
 
-    async def _estimate_at(self, call: "Call", sender: Address, at: str) -> int:
+    async def _estimate_at(self, call: Call, sender: Address, at: str) -> int:
         """Estimate a call's gas in the state that the block tag `at` names. Raises RevertedError.
 
         `eth_estimateGas` runs a call about ten times to find the minimum, which costs 30 ms of pairings for a
@@ -223,7 +223,7 @@ class GasEstimates:
                     return ran_out_of_gas(self.calls.decode(parse_hex_quantity, used))
         return False
 
-    async def build_batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
+    async def build_batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
         """Build a batch from the calls that would succeed together.
 
         If another aggregator may have sent one of the calls, the simulation includes pending transactions. The
@@ -238,7 +238,7 @@ class GasEstimates:
         return None if outcomes is None else build_batch(calls, [call.calldata for call in calls], outcomes)
 
     async def _simulate_gas_per_call(
-        self, calls: "Sequence[SubmitPhaseResult]", sender: Address, at: str
+        self, calls: Sequence[SubmitPhaseResult], sender: Address, at: str
     ) -> list[int | None] | None:
         """Simulate the calls as one batch, and return each call's gas, or None for a call that reverts.
 

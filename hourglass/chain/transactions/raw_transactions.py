@@ -45,9 +45,7 @@ class TransactionSubmitter:
     """The error and time of the latest transaction, if it got no response or an unknown rejection."""
     _vaults: set[Address] = field(default_factory=set, init=False)
     """The state machine's fee vaults that have appeared in receipts."""
-    _receipt_reads: "CoalescedReads[TxHash, Receipt | None]" = field(
-        default_factory=CoalescedReads, init=False
-    )
+    _receipt_reads: CoalescedReads[TxHash, Receipt | None] = field(default_factory=CoalescedReads, init=False)
     """In-flight receipt reads, by transaction hash."""
 
     async def next_nonce(self, address: Address) -> int:
@@ -68,7 +66,7 @@ class TransactionSubmitter:
         )
         return mined
 
-    async def fees(self) -> "FeeQuote":
+    async def fees(self) -> FeeQuote:
         """Return fees for the next block: the latest base fee and the endpoint's suggested priority fee."""
         from hourglass.chain.calls import FeeQuote
 
@@ -98,7 +96,7 @@ class TransactionSubmitter:
         except RpcRefusedError:
             return None
 
-    async def send(self, call: "Call", plan: "TransactionPlan", account: "SigningAccount") -> TxHash:
+    async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Sign and broadcast one transaction. If a read endpoint does not respond, it is treated as sent."""
         from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
         from hourglass.chain.transactions.plan import UnsignedTx
@@ -160,11 +158,11 @@ class TransactionSubmitter:
         except ChainError as error:
             return error.reason in RETRYABLE_RPC_REASONS
 
-    async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
+    async def receipt(self, tx_hash: TxHash) -> Receipt | None:
         """Return a transaction's receipt, or None if it is not mined. Concurrent callers share one request."""
         return await self._receipt_reads.read(tx_hash, partial(self._read_receipt, tx_hash))
 
-    async def _read_receipt(self, tx_hash: TxHash) -> "Receipt | None":
+    async def _read_receipt(self, tx_hash: TxHash) -> Receipt | None:
         from hourglass.chain.transactions.receipts import (
             credited_wei,
             decode_receipt,

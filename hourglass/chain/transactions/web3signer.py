@@ -48,7 +48,7 @@ class Web3SignerAccount:
     _key_id: str = ""
 
     @classmethod
-    def from_config(cls, config: Web3SignerConfig) -> "Web3SignerAccount":
+    def from_config(cls, config: Web3SignerConfig) -> Web3SignerAccount:
         """Create the account without contacting the server. Raises ConfigError(KEY_UNUSABLE) for bad TLS files."""
         return cls(Address.parse(config.address), config.url, config.timeout_s, _tls_context(config))
 
@@ -132,7 +132,7 @@ class Web3SignerAccount:
         body = await self._request("POST", "/", payload)
         try:
             response = json.loads(body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             response = None
         match response:
             case {"error": {"message": str(message)}}:
@@ -215,7 +215,7 @@ def _error_message_suffix(body: bytes) -> str:
     """Format the message of an HTTP error body, such as `{"code":403,"message":…}`, as an error suffix."""
     try:
         response = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ""
     match response:
         case {"message": str(message)} | {"error": {"message": str(message)}}:

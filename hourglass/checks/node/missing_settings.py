@@ -82,7 +82,7 @@ async def _candidate_contract_addresses(chain: EvmChain) -> list[Address]:
         nonce = int(creation["nonce"], 16)
         if creation["to"] and Address.parse(creation["to"]) == FACTORY:
             return await _find_factory_creations(chain, deployer)
-    except (ChainError, LookupError, TypeError, ValueError):
+    except ChainError, LookupError, TypeError, ValueError:
         # An agent's endpoint may have pruned old logs or transactions.
         return []
     return [compute_create_address(deployer, nonce + offset) for offset in range(1, NEXT_NONCES + 1)]

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from agent.config import AgentConfig
 from agent.signer.client import RemoteSigner
@@ -27,7 +26,6 @@ A single connection attempt times out sooner, and gives a more specific error.
 KEYS_TIMEOUT_S = 600.0
 """The overall timeout for opening keys. Decrypting one keystore can take a minute."""
 
-T = TypeVar("T")
 NetworkNodeConfig = AgentConfig | AggregatorConfig
 Settings = NetworkNodeConfig | SignerConfig
 
@@ -37,7 +35,7 @@ class ResourceUnavailableError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class OpenedResource(Generic[T]):
+class OpenedResource[T]:
     """A resource such as the keys or a connection, or the error that occurred when opening it."""
 
     label: str
@@ -102,7 +100,7 @@ async def open_resources(settings: Settings) -> AsyncIterator[NodeResources]:
     """Open the node's keys, then its chain and bus connections. Errors are stored in the result rather than raised."""
     async with AsyncExitStack() as stack:
 
-        async def enter(
+        async def enter[T](
             label: str,
             context: AbstractAsyncContextManager[T],
             timeout_reason: Reason,

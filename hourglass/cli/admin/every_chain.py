@@ -33,7 +33,7 @@ class AdminSite:
     chain: EvmChain
 
     @classmethod
-    async def connect(cls, context: Context, chain_id: int | None) -> "AdminSite":
+    async def connect(cls, context: Context, chain_id: int | None) -> AdminSite:
         """Connect to a chain, by default the state machine's. Raises ConfigError or ChainError."""
         if chain_id is None or chain_id == context.network.chain.chain_id:
             return cls(context, await context.chain())

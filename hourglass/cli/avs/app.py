@@ -190,7 +190,7 @@ async def _is_launched(deployment: AvsDeployment) -> bool:
     )
 
 
-def _show_result(output: Format, result: dict[str, Any], remaining: "AvsPlan", applier: "Applier") -> None:
+def _show_result(output: Format, result: dict[str, Any], remaining: AvsPlan, applier: Applier) -> None:
     from hourglass.cli.avs.plan_view import batch_fields, note_fields, print_notes, sent_fields, wait_fields
 
     notes = note_fields(remaining)

@@ -93,7 +93,7 @@ async def leave(
     _show(context.output, operator, sent, await leaving.finish(payer, gas_price_wei))
 
 
-def _choose_sets(config: "AgentConfig", file: Path, numbers: list[int] | None) -> list[OperatorSetId]:
+def _choose_sets(config: AgentConfig, file: Path, numbers: list[int] | None) -> list[OperatorSetId]:
     sets = [OperatorSetId(Address.parse(entry.avs), entry.number) for entry in config.operator_sets]
     if unknown := set(numbers or ()) - {key.number for key in sets}:
         listing = ", ".join(str(key.number) for key in sets)
@@ -107,7 +107,7 @@ def _format_time(timestamp: int | None) -> str | None:
     return None if timestamp is None else format_timestamp(timestamp)
 
 
-def _show(output: Format, operator: Address, sent: list[str], departure: "Departure") -> None:
+def _show(output: Format, operator: Address, sent: list[str], departure: Departure) -> None:
     executions = [
         {
             "execution": f"0x{attempt.execution.hex()}",

@@ -38,7 +38,7 @@ def read_bus_certificate(config: AvsConfig) -> str | None:
         return InvitedBus(url=config.bus.url, ca_certificate=file.read_text("utf-8")).ca_certificate
     except OSError as error:
         raise invalid_config_error(f"{setting}, {file}: {error.strerror}.") from error
-    except (ValidationError, UnicodeError):
+    except ValidationError, UnicodeError:
         detail = f"{setting}, {file}, must hold PEM certificates and no private key."
         raise invalid_config_error(detail) from None
 

@@ -82,7 +82,7 @@ async def _run(folder: Path, block_s: float, *, has_destination: bool) -> None:
 
 
 async def write_rehearsal_files(
-    folder: Path, rehearsal: "Rehearsal", *, has_destination: bool, has_own_tables: bool = True
+    folder: Path, rehearsal: Rehearsal, *, has_destination: bool, has_own_tables: bool = True
 ) -> Draft:
     """Write each party's key, and the AVS file, to an absolute folder. Return the file's values. Raises ConfigError."""
     from hourglass.avs.file_writing import write_text

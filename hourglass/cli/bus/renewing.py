@@ -73,7 +73,7 @@ def _find_server_pid(folder: Path) -> int | None:
         pid = int((folder / PID_FILE).read_text("ascii"))
         # After a crash, the PID may have been reused by another process.
         return pid if Path(f"/proc/{pid}/comm").read_text("utf-8").strip() == SERVER_PROGRAM else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from hourglass.chain.config import ChainConfig
     from hourglass.chain.port import Chain
 
-T = TypeVar("T")
 EXECUTION_PREFIX_PATTERN = re.compile(r"(0x)?([0-9a-f]{4,63})…?")
 """Matches a prefix of an execution ID, as shown in lists and logs. Four hex digits are usually unambiguous."""
 LOOKUP_TIMEOUT_S = 10.0
@@ -155,7 +154,7 @@ def argument_or_option(argument: str | None, option: str | None) -> str | None:
     return given.pop() if given else None
 
 
-async def resolve_execution_id(text: str, chain: "ChainConfig") -> ExecutionId:
+async def resolve_execution_id(text: str, chain: ChainConfig) -> ExecutionId:
     """Resolve a full execution ID, or a prefix of a recent execution's ID. Raises ConfigError(UNKNOWN_NAME).
 
     A command that sends a transaction uses `resolve_and_show`.
@@ -181,7 +180,7 @@ async def resolve_execution_id(text: str, chain: "ChainConfig") -> ExecutionId:
     return parse_execution_id(matches[0])
 
 
-async def resolve_and_show(text: str, chain: "ChainConfig") -> ExecutionId:
+async def resolve_and_show(text: str, chain: ChainConfig) -> ExecutionId:
     """Resolve an execution ID as `resolve_execution_id` does, and print the full ID of a prefix."""
     from hourglass.cli.common.screen import print_note
 
@@ -191,7 +190,7 @@ async def resolve_and_show(text: str, chain: "ChainConfig") -> ExecutionId:
     return execution_id
 
 
-async def _fetch_recent_execution_ids(chain: "ChainConfig") -> list[str]:
+async def _fetch_recent_execution_ids(chain: ChainConfig) -> list[str]:
     from hourglass.chain.endpoints.opening import open_endpoints
     from hourglass.chain.endpoints.rpc import RpcRefusedError
 
@@ -252,7 +251,7 @@ def parse_since(text: str, now: ChainTime) -> ChainTime:
         ) from error
 
 
-async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Address]) -> RegisteredWorkflow:
+async def resolve_workflow(chain: Chain, text: str, creator: Callable[[], Address]) -> RegisteredWorkflow:
     """Look up a workflow by ID or by name.
 
     A name selects the latest version that `creator` registered. Raises ConfigError(UNKNOWN_NAME) if there is no such
@@ -273,7 +272,7 @@ async def resolve_workflow(chain: "Chain", text: str, creator: Callable[[], Addr
     return workflow
 
 
-async def require_latest_workflow(chain: "Chain", creator: Address, name: str) -> RegisteredWorkflow:
+async def require_latest_workflow(chain: Chain, creator: Address, name: str) -> RegisteredWorkflow:
     """Return the latest version of a workflow. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
     workflow = await chain.latest_workflow(creator, name)
     if workflow is None:
@@ -312,7 +311,7 @@ def parse_assignments(texts: Iterable[str]) -> dict[str, str]:
     return {name: value for name, _, value in parts}
 
 
-def read_file(path: Path, decode: Callable[[bytes], T], description: str, max_bytes: int = -1) -> T:
+def read_file[T](path: Path, decode: Callable[[bytes], T], description: str, max_bytes: int = -1) -> T:
     """Read up to `max_bytes` of a file and decode them.
 
     Raises ConfigError(INVALID_CONFIG) if decoding fails. `description` names the expected content in that error.

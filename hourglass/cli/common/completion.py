@@ -52,7 +52,7 @@ def complete_executions(ctx: typer.Context, incomplete: str) -> list[str]:
         return []
     try:
         executions = _fetch_recent_executions(chain)[:MAX_EXECUTIONS]
-    except (OSError, ValueError, LookupError, TypeError, AttributeError):
+    except OSError, ValueError, LookupError, TypeError, AttributeError:
         # The endpoint timed out or returned an invalid response, so there are no candidates.
         return []
     return [
@@ -95,7 +95,7 @@ def _read_network_file(ctx: typer.Context, require_trust: bool = False) -> Mappi
         if require_trust and network_option is None and not is_trusted_network(path):
             return {}
         content = YamlText.read(path.read_text("utf-8")).values
-    except (ConfigError, OSError, ValueError, YamlTextError):
+    except ConfigError, OSError, ValueError, YamlTextError:
         return {}
     return content if isinstance(content, dict) else {}
 
@@ -153,7 +153,7 @@ def _find_workflow_names(path: Path) -> list[str]:
         # Read only regular files: a symlink could point to a device with endless output.
         text = path.read_text("utf-8") if path.is_file() and path.stat().st_size <= MAX_FILE_BYTES else ""
         tree = ast.parse(text) if "Workflow(" in text else ast.Module([], [])
-    except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
+    except OSError, ValueError, SyntaxError, RecursionError, MemoryError:
         return []
     return [
         target.id

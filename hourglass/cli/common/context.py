@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, fields, is_dataclass
 from functools import cached_property, partial, wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Self, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Self
 
 import typer
 
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from hourglass.operations.payer import Payer
 
 
-T = TypeVar("T")
 OPTION_DEFAULTS = {"output": Format.table}
 
 # `hourglass.cli.common.safe_run` implements --safe.
@@ -90,7 +89,7 @@ class Context:
         return find_network(self.explicit_file)
 
     @cached_property
-    def network(self) -> "NetworkConfig":
+    def network(self) -> NetworkConfig:
         """The network's settings. Raises ConfigError."""
         network = load_network(self.explicit_file)
         # A command that needs the network's settings is about to send requests.
@@ -98,7 +97,7 @@ class Context:
         return network
 
     @cached_property
-    def account(self) -> "SigningAccount":
+    def account(self) -> SigningAccount:
         """The account from --safe, --key or the network file. Raises ConfigError if none provides an account."""
         if self._safe is not None:
             from hourglass.cli.common.sending import safe_account
@@ -112,7 +111,7 @@ class Context:
         return self._safe is not None or self._key is not None or self.network.key is not None
 
     @property
-    def progress(self) -> "CommandProgress":
+    def progress(self) -> CommandProgress:
         """The callbacks that print the progress of the command's operations."""
         from hourglass.cli.common.sending import CommandProgress
 
@@ -146,7 +145,7 @@ class Context:
             return parse_address_argument(network.operator)
         return (load_paying_account(network) if self._key or self._safe else self.account).address
 
-    async def chain(self, on_chain: int | None = None) -> "EvmChain":
+    async def chain(self, on_chain: int | None = None) -> EvmChain:
         """Return the client of the source chain, or of a destination chain. Raises ConfigError or ChainError."""
         if on_chain is not None:
             return (await self.connect_remote_deliveries(on_chain)).chain
@@ -162,18 +161,18 @@ class Context:
         """
         return await resolve_workflow(await self.chain(), text, lambda: self.address(creator))
 
-    def destination_chain(self, chain_id: int) -> "OtherChainConfig":
+    def destination_chain(self, chain_id: int) -> OtherChainConfig:
         """Return a destination chain's settings from the network file. Raises ConfigError if it is not listed."""
         config = next((chain for chain in self.network.chains if chain.chain_id == chain_id), None)
         if config is None:
             raise invalid_config_error(f"{self.network_file_path} has no chain {chain_id} in `chains`.")
         return config
 
-    async def enter_resource(self, resource: AbstractAsyncContextManager[T]) -> T:
+    async def enter_resource[T](self, resource: AbstractAsyncContextManager[T]) -> T:
         """Enter an async context manager that is closed when the command ends."""
         return await self._stack.enter_async_context(resource)
 
-    async def connect_remote_deliveries(self, chain_id: int) -> "EvmRemoteDeliveries":
+    async def connect_remote_deliveries(self, chain_id: int) -> EvmRemoteDeliveries:
         """Connect to the `RemoteDeliveries` contract on a destination chain. Raises ConfigError."""
         from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 
@@ -181,7 +180,7 @@ class Context:
             open_remote_deliveries(self.destination_chain(chain_id).to_chain_config(), monotonic=True)
         )
 
-    async def payer(self, on_chain: int | None = None) -> "Payer":
+    async def payer(self, on_chain: int | None = None) -> Payer:
         """Return a `Payer`, which sends transactions from the context's account. Raises ConfigError or ChainError.
 
         By default, the payer uses the state machine's chain. With `on_chain`, the payer uses that destination chain.
@@ -220,7 +219,7 @@ class AccountContext(SafeContext):
 
 
 async def find_workflow(
-    chain: "Chain", network: "NetworkConfig", text: str, creator: str | None = None
+    chain: Chain, network: NetworkConfig, text: str, creator: str | None = None
 ) -> RegisteredWorkflow:
     """Look up a workflow by ID or by name.
 
@@ -235,7 +234,7 @@ async def find_workflow(
 
 
 async def find_versions(
-    chain: "Chain", network: "NetworkConfig", text: str, creator: str | None = None
+    chain: Chain, network: NetworkConfig, text: str, creator: str | None = None
 ) -> frozenset[WorkflowId]:
     """Return the given workflow ID, or the IDs of all versions of a workflow name. Raises ConfigError."""
     latest = await find_workflow(chain, network, text, creator)

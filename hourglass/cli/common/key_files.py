@@ -136,7 +136,7 @@ def parse_unencrypted_key(path: Path, text: str, kind: KeyType) -> KeyPair:
             return Account(address_of(secret), secret)
         if 0 < (scalar := parse_scalar(text)) < SUBGROUP_ORDER:
             return SecretKey(scalar)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         pass
     upper_bound = "r - 1" if kind is KeyType.bn254 else "n - 1"
     raise unusable_key_error(

@@ -74,12 +74,12 @@ JSON_ENCODER = json.JSONEncoder(default=str)
 """A shared encoder, because `json.dumps` would create a new encoder for every log line."""
 
 
-def _add_time(_: object, __: str, event: "EventDict") -> "EventDict":
+def _add_time(_: object, __: str, event: EventDict) -> EventDict:
     event["timestamp"] = datetime.now(UTC).isoformat().replace("+00:00", "Z")
     return event
 
 
-def _render_json(logger: object, method: str, event: "EventDict") -> str:
+def _render_json(logger: object, method: str, event: EventDict) -> str:
     if "exc_info" in event:
         import structlog
 
@@ -87,7 +87,7 @@ def _render_json(logger: object, method: str, event: "EventDict") -> str:
     return redact_json(JSON_ENCODER.encode(event))
 
 
-def _sanitize_event(_: object, __: str, event: "EventDict") -> "EventDict":
+def _sanitize_event(_: object, __: str, event: EventDict) -> EventDict:
     """Replace control characters in terminal log output. JSON output already escapes them."""
     from hourglass.common.terminal_text import sanitize_for_terminal
 

@@ -56,7 +56,7 @@ def find_network(path: Path | None) -> Path:
     return network_file
 
 
-def load_network(path: Path | None) -> "NetworkConfig":
+def load_network(path: Path | None) -> NetworkConfig:
     """Find and load the network file. Raises ConfigError if no file is found.
 
     A file that was found automatically may be untrusted. ConfigError is also raised if an untrusted file refers to
@@ -65,7 +65,7 @@ def load_network(path: Path | None) -> "NetworkConfig":
     return _load_file(find_network(path), was_found=path is None)
 
 
-def load_network_if_any(option: str | None) -> "NetworkConfig | None":
+def load_network_if_any(option: str | None) -> NetworkConfig | None:
     """Like `load_network`, but return None for `--network none` or if no file is found."""
     if option == NO_NETWORK:
         return None
@@ -73,7 +73,7 @@ def load_network_if_any(option: str | None) -> "NetworkConfig | None":
     return None if path is None else _load_file(path, was_found=option is None)
 
 
-def _load_file(path: Path, was_found: bool) -> "NetworkConfig":
+def _load_file(path: Path, was_found: bool) -> NetworkConfig:
     from hourglass.operations.network_config import NetworkConfig
     from hourglass.settings.loading import check_settings, read_raw_settings
 
@@ -106,8 +106,8 @@ def _discover_network_file() -> Path | None:
 
 
 def load_paying_account(
-    network: "NetworkConfig", key: Path | None = None, password_file: Path | None = None
-) -> "SigningAccount":
+    network: NetworkConfig, key: Path | None = None, password_file: Path | None = None
+) -> SigningAccount:
     """Load the account from `key`, or from the network file. Raises ConfigError if neither provides a key."""
     from hourglass.chain.transactions.account import load_account
     from hourglass.chain.transactions.account_config import KeyConfig

@@ -20,7 +20,7 @@ def is_trusted_network(path: Path) -> bool:
     return _local_network_folder(path) is not None or is_trusted(path)
 
 
-def require_own_secrets(path: Path, given: "RawSettings", settings: "NetworkConfig") -> None:
+def require_own_secrets(path: Path, given: RawSettings, settings: NetworkConfig) -> None:
     """Raise ConfigError(UNTRUSTED_FILE) if an untrusted file references secrets outside its own directory.
 
     Such a file could send the secrets to servers of its author's choice.

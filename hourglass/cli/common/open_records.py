@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import cache, partial
 from pathlib import Path
-from typing import TypeVar
 
 from hourglass.bus.port import StreamReader
 from hourglass.chain.client import EvmChain
@@ -25,7 +24,6 @@ from hourglass.records.node_logs import read_logs
 from hourglass.records.sources import Sources
 from hourglass.workflow.identifiers import ExecutionId
 
-T = TypeVar("T")
 OBSERVER_KEY_ADVICE = (
     "The bus admits this key, but not for reading these messages: an author's key cannot read operators' responses. "
     "Ask the bus administrator for an observer's key, from `hourglass bus init --observer NAME`, and use it in the "
@@ -96,7 +94,7 @@ async def open_optional_bus(
         yield bus
 
 
-async def read_from_bus(
+async def read_from_bus[T](
     network: NetworkConfig, read: Callable[[StreamReader], Awaitable[T]], consequence: str
 ) -> T | None:
     """Call `read` with the bus and return its result. If the bus is unavailable or fails, warn and return None."""

@@ -4,12 +4,11 @@ import sys
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
 from threading import Timer
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from rich.status import Status
 
-T = TypeVar("T")
 SPINNER_DELAY_S = 0.4
 """Delay before the spinner appears. Faster steps show nothing, which avoids flicker and the import of Rich."""
 
@@ -57,7 +56,7 @@ def show_progress(label: str) -> Iterator[None]:
         _active_steps.clear()
 
 
-async def await_with_progress(label: str, work: Awaitable[T]) -> T:
+async def await_with_progress[T](label: str, work: Awaitable[T]) -> T:
     """Await `work` while showing a spinner with this label."""
     with show_progress(label):
         return await work

@@ -30,7 +30,7 @@ class ConsumedWorkflow:
     @classmethod
     def from_argument(
         cls, context: Context, workflow: str, creator: str | None, *types: type
-    ) -> "ConsumedWorkflow":
+    ) -> ConsumedWorkflow:
         """Create an instance from the WORKFLOW argument, which is either a file or a workflow name.
 
         `types` lists the result types that the consumer accepts. An empty list accepts every type.

@@ -64,7 +64,7 @@ def parse_call(text: str) -> tuple[str, ...] | bytes:
     """
     try:
         pairs = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pairs = None
     if not isinstance(pairs, dict) or not all(isinstance(value, str) for value in pairs.values()):
         raise invalid_config_error(

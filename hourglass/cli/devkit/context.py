@@ -310,5 +310,5 @@ def read_l2_chain_id(context: str) -> int | None:
     try:
         document = yaml.safe_load((CONTEXTS_FOLDER / f"{context}.yaml").read_text("utf-8"))
         return int(document["context"]["chains"]["l2"]["chain_id"])
-    except (OSError, yaml.YAMLError, LookupError, TypeError, ValueError):
+    except OSError, yaml.YAMLError, LookupError, TypeError, ValueError:
         return None

@@ -41,7 +41,7 @@ class FoundryScripts:
     names: Sequence[str]
 
     @classmethod
-    def compile(cls, project: ProjectSettings, layer: Layer) -> "FoundryScripts":
+    def compile(cls, project: ProjectSettings, layer: Layer) -> FoundryScripts:
         """Find and compile a chain's scripts, so that an error in one costs no gas. Raises ConfigError."""
         root = project.workflow.foundry_root
         names = [name for name in SCRIPTS[layer] if (SCRIPTS_FOLDER / name).is_file()]

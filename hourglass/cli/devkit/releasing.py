@@ -142,5 +142,5 @@ def image_name() -> str:
     try:
         config = yaml.safe_load(Path("config/config.yaml").read_text("utf-8"))
         return str(config["config"]["project"]["name"])
-    except (OSError, yaml.YAMLError, KeyError, TypeError):
+    except OSError, yaml.YAMLError, KeyError, TypeError:
         return "avs"

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -44,7 +44,6 @@ MAX_BACKOFF_S = 5.0
 WATCH_ERROR_TIMEOUT_S = 60.0
 """How long `--watch` tolerates errors. Users may watch for hours, and the endpoint may be briefly down or rate-limited.
 """
-T = TypeVar("T")
 StatusSnapshot = tuple[str, str, list[dict[str, Any]]]
 """A status snapshot: the title, the execution's state (empty for a list), and the rows."""
 FINAL_STATE_EXIT_CODES = {
@@ -179,7 +178,7 @@ async def status(
     log = EventLog(chain, count=partial(read_execution_count, chain))
 
     @cache
-    def names() -> "NameReader":
+    def names() -> NameReader:
         from hourglass.cli.executions.story import NameReader
 
         return NameReader(network)
@@ -252,15 +251,13 @@ def _open_summary(context: Context, creator: str | None) -> Callable[[], Awaitab
     return ProjectSummary(context, creator).read
 
 
-def _open_screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], None]]":
+def _open_screen(live: bool) -> AbstractContextManager[Callable[[RenderableType], None]]:
     from hourglass.cli.common.screen import open_screen
 
     return open_screen(live)
 
 
-def _render_snapshot(
-    title: str, state: str, rows: list[dict[str, Any]], summary: str = ""
-) -> "RenderableType":
+def _render_snapshot(title: str, state: str, rows: list[dict[str, Any]], summary: str = "") -> RenderableType:
     """Render a list of executions as text, or a single execution as a tree."""
     from rich.text import Text
 
@@ -271,7 +268,7 @@ def _render_snapshot(
     return build_phase_tree(title, rows)
 
 
-async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncIterator[T]:
+async def poll_with_backoff[T](fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncIterator[T]:
     """Yield the initial snapshot, then poll `fetch` and yield each result, backing off on errors.
 
     Raises HourglassError if polling keeps failing for `WATCH_ERROR_TIMEOUT_S`.
@@ -294,11 +291,11 @@ async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> A
 
 
 async def _list_executions(
-    network: "NetworkConfig",
+    network: NetworkConfig,
     output: Format,
     filters: Filters,
-    log: "EventLog",
-    names: "Callable[[], NameReader]",
+    log: EventLog,
+    names: Callable[[], NameReader],
 ) -> StatusSnapshot:
     from hourglass.chain.events.execution_events import find_block_at_time
     from hourglass.records.executions import ExecutionFilter, list_executions, next_page
@@ -318,7 +315,7 @@ async def _list_executions(
         None if filters.creator is None else parse_address_argument(filters.creator),
     )
 
-    async def is_enough(log: "EventLog") -> bool:
+    async def is_enough(log: EventLog) -> bool:
         return len(await list_executions(log, execution_filter)) >= filters.limit
 
     if position is not None:
@@ -349,11 +346,11 @@ async def _list_executions(
 
 
 async def _read_phases(
-    network: "NetworkConfig",
+    network: NetworkConfig,
     execution_id: ExecutionId,
-    chain: "EvmChain",
-    log: "EventLog",
-    names: "NameReader",
+    chain: EvmChain,
+    log: EventLog,
+    names: NameReader,
 ) -> StatusSnapshot:
     """Read the phases of an execution, or the state of a TaskMailbox task."""
     from hourglass.chain.tasks.mailbox import open_mailbox
@@ -384,7 +381,7 @@ async def _read_phases(
 
 async def _add_approvals(
     rows: list[dict[str, Any]],
-    network: "NetworkConfig",
+    network: NetworkConfig,
     execution_id: ExecutionId,
     phases: Sequence[PhaseDefinition],
 ) -> None:

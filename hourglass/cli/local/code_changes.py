@@ -42,8 +42,8 @@ NO_SCHEDULE_ERROR = "has no schedule"
 class ReloadWatcher:
     """Watches for hot reloads of the workflows that a local network serves."""
 
-    network: "LocalNetwork"
-    served: Mapping[str, "Workflow"]
+    network: LocalNetwork
+    served: Mapping[str, Workflow]
     """The workflows with which the network started, by spec (FILE.py:NAME)."""
     schedules: Mapping[str, set[str]]
     """Maps each workflow to the addresses of the schedules that `hourglass dev` created for it.
@@ -83,7 +83,7 @@ class ReloadWatcher:
                     for record in read_new_log_records(log):
                         await self._handle_log_record(node, record)
 
-    async def _handle_log_record(self, node: "LocalNode", record: object) -> None:
+    async def _handle_log_record(self, node: LocalNode, record: object) -> None:
         from agent.performers.code_files import NOT_RELOADED, RELOADED
 
         match record:
@@ -351,7 +351,7 @@ def describe_reload(
     )
 
 
-def _needs_restart(workflow: "Workflow") -> bool:
+def _needs_restart(workflow: Workflow) -> bool:
     """Return True if the workflow's executions only end with time."""
     from hourglass.workflow.execution.watching import is_watcher
 

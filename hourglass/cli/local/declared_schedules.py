@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 async def start_declared_schedules(
-    network: NetworkConfig, workflow: Workflow, ether: str, project: "LocalProject | None" = None
+    network: NetworkConfig, workflow: Workflow, ether: str, project: LocalProject | None = None
 ) -> list[ScheduleOverview]:
     """Register a workflow with the network file's account, and create the schedules that its code declares.
 

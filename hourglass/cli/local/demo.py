@@ -103,7 +103,7 @@ async def _run_demo(template: str) -> None:
     )
 
 
-def _plan_with_faulty_operator(feed_url: str, folder: Path, specs: tuple[str, ...]) -> "NetworkPlan":
+def _plan_with_faulty_operator(feed_url: str, folder: Path, specs: tuple[str, ...]) -> NetworkPlan:
     """Build the network plan of `hourglass dev`, with faulty handlers for the last operator."""
     (folder / "broken.py").write_text(FAULTY_WORKFLOW_SOURCE, "utf-8")
     plan = network_plan(feed_url, specs, len(WEIGHTS), {})
@@ -111,7 +111,7 @@ def _plan_with_faulty_operator(feed_url: str, folder: Path, specs: tuple[str, ..
     return replace(plan, operators=(*plan.operators[:-1], broken), pace=AGGREGATOR_TIMING)
 
 
-async def _run(project: LocalProject, network: "LocalNetwork") -> None:
+async def _run(project: LocalProject, network: LocalNetwork) -> None:
     from hourglass.chain.client import EvmChain
     from hourglass.cli.local.declared_schedules import start_declared_schedules
     from hourglass.cli.local.event_messages import EventPrinter
@@ -155,9 +155,9 @@ class ExecutionDisplay:
     """A live terminal display of the demo's executions."""
 
     log: EventLog
-    network: "NetworkConfig"
-    workflow: "Workflow"
-    names: "CallNames"
+    network: NetworkConfig
+    workflow: Workflow
+    names: CallNames
     executions: list[ExecutionId] = field(default_factory=list)
     progress: dict[ExecutionId, ExecutionProgress] = field(default_factory=dict)
     _ended: set[ExecutionId] = field(default_factory=set)

@@ -40,7 +40,7 @@ def warn(message: str) -> None:
     err.print(message, style="yellow")
 
 
-def describe_timing(overview: "ScheduleOverview") -> str:
+def describe_timing(overview: ScheduleOverview) -> str:
     """Describe in words when a schedule runs. The overview must have been read from the chain."""
     match overview.kind:
         case ScheduleKind.TIMED:
@@ -62,7 +62,7 @@ def _describe_timer(timing: Schedule) -> str:
 
 
 def print_network_summary(
-    network: "LocalNetwork", workflows: Mapping[str, "Workflow"], is_confined: bool
+    network: LocalNetwork, workflows: Mapping[str, Workflow], is_confined: bool
 ) -> None:
     """Print the ready line, the network's addresses, and the commands to try."""
     running = "[bold green]The local network is running.[/bold green]"
@@ -105,7 +105,7 @@ def print_network_summary(
     out.print(f"\n{EXAMPLE_NOTE if DEFAULT_WORKFLOW in workflows else RELOAD_NOTE}", soft_wrap=True)
 
 
-def execute_command(spec: str, workflow: "Workflow") -> str:
+def execute_command(spec: str, workflow: Workflow) -> str:
     """Return the command that executes a workflow.
 
     It has `--input` only if the workflow reads its payload, and `--no-wait` if a stream keeps the execution running.

@@ -27,7 +27,7 @@ class DevPlanner:
     """The project's folder, or None outside a project."""
     operators: int
     environment: dict[str, str]
-    stakes: "dict[OperatorSetRef, tuple[int, ...]]"
+    stakes: dict[OperatorSetRef, tuple[int, ...]]
     settings: DevConfig
     secrets: dict[str, str]
     mocks: dict[str, str]
@@ -45,7 +45,7 @@ class DevPlanner:
     fees: bool
     collector: str | None
 
-    async def plan(self, feed_url: str) -> "NetworkPlan":
+    async def plan(self, feed_url: str) -> NetworkPlan:
         """Return the plan of a network whose example prices are at this URL. Raises ConfigError."""
         preview = self.preview
         plan = network_plan(
@@ -84,7 +84,7 @@ class DevPlanner:
                 raise invalid_config_error(problem)
             warn(problem)
 
-    async def _with_confinement(self, plan: "NetworkPlan") -> "NetworkPlan":
+    async def _with_confinement(self, plan: NetworkPlan) -> NetworkPlan:
         wants_sandbox = self.settings.sandbox if self.sandbox is None else self.sandbox
         if wants_sandbox:
             plan = await with_sandbox(plan, self.folder, warn)

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 async def run_dev_network(
-    plan: "Callable[[str], Awaitable[NetworkPlan]]",
+    plan: Callable[[str], Awaitable[NetworkPlan]],
     served: tuple[str, ...],
     project: LocalProject | None,
     fork: ForkOptions | None,
@@ -96,7 +96,7 @@ def _files(specs: Iterable[str]) -> set[str]:
 
 
 async def _create_schedules(
-    network: "LocalNetwork", workflows: Mapping[str, "Workflow"], project: LocalProject | None
+    network: LocalNetwork, workflows: Mapping[str, Workflow], project: LocalProject | None
 ) -> tuple[dict[str, set[str]], list[str]]:
     """Create the schedules that the workflow files define, and the feeds that the project declares for them.
 
@@ -129,7 +129,7 @@ async def _create_schedules(
 
 
 async def _print_workflow_events(
-    network: "LocalNetwork", workflows: Mapping[str, "Workflow"], project: LocalProject | None
+    network: LocalNetwork, workflows: Mapping[str, Workflow], project: LocalProject | None
 ) -> None:
     """Print deliveries, actions and failures of executions while the network runs."""
     from hourglass.cli.local.event_messages import EventPrinter

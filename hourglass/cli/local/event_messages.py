@@ -136,7 +136,7 @@ class EventPrinter:
     print_message: Callable[[str], None]
     on_started: Callable[[ExecutionId], None] = lambda _: None
     _messages: EventMessages = field(init=False)
-    _actions: "ActionMessages" = field(init=False)
+    _actions: ActionMessages = field(init=False)
     _printed_block: float = -1
 
     def __post_init__(self) -> None:

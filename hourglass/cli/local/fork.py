@@ -57,7 +57,7 @@ def choose_fork(url: str | None, block: int | None) -> ForkOptions | None:
 @asynccontextmanager
 async def open_fork(
     options: ForkOptions | None, folder: Path | None, warn: Callable[[str], None]
-) -> AsyncIterator["Upstream | None"]:
+) -> AsyncIterator[Upstream | None]:
     """Yield the chain to fork, if any. Meanwhile, `addresses.json` lists its contracts under the fork's chain ID.
 
     Raises ConfigError or ChainError.
@@ -91,8 +91,8 @@ def warn_about_placeholders(chain_id: int, warn: Callable[[str], None]) -> None:
 
 
 async def _find_real_contracts(
-    folder: Path, project: "ProjectConfig", upstream: "Upstream", warn: Callable[[str], None]
-) -> "dict[str, Address]":
+    folder: Path, project: ProjectConfig, upstream: Upstream, warn: Callable[[str], None]
+) -> dict[str, Address]:
     """Return the entries for the fork, except the project's own contracts, which trust the real network."""
     own = {*project.policies, *project.contracts}
     listed = {

@@ -39,12 +39,12 @@ def parse_secrets(options: Iterable[str]) -> dict[str, str]:
 
 
 def with_access(
-    plan: "NetworkPlan",
+    plan: NetworkPlan,
     declared: Sequence[Permissions],
-    settings: "DevConfig",
+    settings: DevConfig,
     secrets: Mapping[str, str],
     mocks: Mapping[str, str],
-) -> "NetworkPlan":
+) -> NetworkPlan:
     """Give every operator these secrets and mock servers. In a URL, {name} is replaced by the operator's name.
 
     Raises ConfigError for a secret or host that no workflow declares, or a mock server that is not on this machine.
@@ -68,7 +68,7 @@ def with_access(
     return replace(plan, operators=tuple(operators), declared_chains=tuple(chains))
 
 
-def _binding(name: str, declared: Sequence[Permissions], settings: "DevConfig") -> dict[str, Any]:
+def _binding(name: str, declared: Sequence[Permissions], settings: DevConfig) -> dict[str, Any]:
     hosts = sorted({host for own in declared if name in own.secrets for host in own.hosts})
     if not hosts:
         raise invalid_config_error(
@@ -78,9 +78,7 @@ def _binding(name: str, declared: Sequence[Permissions], settings: "DevConfig") 
     return placement | {"hosts": placement.get("hosts") or hosts}
 
 
-async def with_sandbox(
-    plan: "NetworkPlan", folder: Path | None, warn: Callable[[str], None]
-) -> "NetworkPlan":
+async def with_sandbox(plan: NetworkPlan, folder: Path | None, warn: Callable[[str], None]) -> NetworkPlan:
     """Return the network plan with the handlers in a sandbox that lets them read the project's folder.
 
     If this system does not support the sandbox, call `warn` and return the plan unchanged.

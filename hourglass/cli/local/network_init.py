@@ -129,7 +129,7 @@ def _print_start_commands(folder: Path, operators: int, aggregators: int) -> Non
     out.print(f"  export HOURGLASS_NETWORK={where}/user/network.yaml", soft_wrap=True)
 
 
-async def _write_network_files(plan: "RemoteNetworkPlan", folder: Path) -> None:
+async def _write_network_files(plan: RemoteNetworkPlan, folder: Path) -> None:
     from hourglass.localnet.deployment import local_operator_set_id
     from hourglass.localnet.development_chain import DevelopmentChain
     from hourglass.localnet.remote_network import BUS, OBSERVER, write_network

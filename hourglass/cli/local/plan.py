@@ -33,10 +33,10 @@ def network_plan(
     workflows: tuple[str, ...],
     operators: int,
     environment: Mapping[str, str],
-    stakes: "Mapping[OperatorSetRef, Sequence[int]] | None" = None,
-    sets: "tuple[OperatorSetRef, ...] | None" = None,
+    stakes: Mapping[OperatorSetRef, Sequence[int]] | None = None,
+    sets: tuple[OperatorSetRef, ...] | None = None,
     required_stake: int = 0,
-) -> "NetworkPlan":
+) -> NetworkPlan:
     """Build a network plan in which the operators have unequal stakes and each reads its own price feed.
 
     An operator has the same stake in every operator set, unless `stakes` overrides the stakes of that set. The
@@ -61,7 +61,7 @@ def network_plan(
 
 
 def require_known_operator_sets(
-    plan: "NetworkPlan", ecdsa_sets: "Iterable[OperatorSetRef]", stakes: "Iterable[OperatorSetRef]"
+    plan: NetworkPlan, ecdsa_sets: Iterable[OperatorSetRef], stakes: Iterable[OperatorSetRef]
 ) -> None:
     """Raise ConfigError(UNKNOWN_NAME) if an option refers to an operator set that no workflow uses."""
     for option, set_names in (("--ecdsa-set", ecdsa_sets), ("--stake", stakes)):
@@ -69,7 +69,7 @@ def require_known_operator_sets(
             raise unknown_name_error(f"{option} {unknown[0]}: no phase of these workflows uses that set.")
 
 
-def parse_stakes(options: Iterable[str], operators: int) -> "dict[OperatorSetRef, tuple[int, ...]]":
+def parse_stakes(options: Iterable[str], operators: int) -> dict[OperatorSetRef, tuple[int, ...]]:
     """Parse the `--stake` options into stakes by operator set. Raises ConfigError."""
     stakes_by_set: dict[OperatorSetRef, tuple[int, ...]] = {}
     for option in options:
@@ -87,7 +87,7 @@ def parse_stakes(options: Iterable[str], operators: int) -> "dict[OperatorSetRef
     return stakes_by_set
 
 
-def operator_sets_of(workflows: Iterable[str]) -> "tuple[OperatorSetRef, ...]":
+def operator_sets_of(workflows: Iterable[str]) -> tuple[OperatorSetRef, ...]:
     """Return all operator sets that these workflows use."""
     set_names = {
         OperatorSetId(phase.options.avs, phase.operator_set_id)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from hourglass.cli.local.dev_output import (
     warn,
@@ -25,14 +25,12 @@ from hourglass.workflow.handler.permissions import Permissions
 if TYPE_CHECKING:
     from hourglass.localnet.deployment import OperatorSetRef
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
 class Preview:
     """The workflows' requirements, which a local network needs before it starts."""
 
-    operator_sets: "tuple[OperatorSetRef, ...]"
+    operator_sets: tuple[OperatorSetRef, ...]
     permissions: list[Permissions]
     """The declared permissions of each workflow."""
     required_stake: int
@@ -83,7 +81,7 @@ def _read_preview(
     return Preview(operator_sets, permissions, required_stake, outlines, doubts)
 
 
-def call_in_child(function: Callable[[], T]) -> T:
+def call_in_child[T](function: Callable[[], T]) -> T:
     """Return the result of calling the function in a forked process. Call this before starting threads.
 
     If the child fails, the function runs in this process, so that its exception reaches the caller unchanged.
@@ -107,7 +105,7 @@ def call_in_child(function: Callable[[], T]) -> T:
     try:
         with os.fdopen(read_end, "rb") as pipe:
             result: T = pickle.load(pipe)
-    except (EOFError, pickle.UnpicklingError):
+    except EOFError, pickle.UnpicklingError:
         return function()
     finally:
         os.waitpid(child, 0)

@@ -37,14 +37,14 @@ class LocalProject:
 
     folder: Path
     say: Callable[[str], None]
-    outlines: "Outlines | None" = None
+    outlines: Outlines | None = None
     """The workflows' outlines, which the project file needs, or None if they were not read in advance."""
-    feeds: "dict[str, Address]" = field(default_factory=dict)
+    feeds: dict[str, Address] = field(default_factory=dict)
     """The declared feeds that `register` has deployed, by name. The source chain's address comes first."""
     prices: dict[str, float] = field(default_factory=dict)
     """The prices that `story.py` has set for the mock price API, by pair."""
 
-    def _load(self) -> "ProjectConfig":
+    def _load(self) -> ProjectConfig:
         from hourglass.operations.project.settings import load_project
 
         return load_project(self.folder)
@@ -54,7 +54,7 @@ class LocalProject:
         """The specs (FILE.py or FILE.py:NAME) of the project's workflows."""
         return self._load().specs(self.folder)
 
-    async def prepare(self, network: "LocalNetwork") -> None:
+    async def prepare(self, network: LocalNetwork) -> None:
         """Deploy the project's contracts and run `prepare` from `story.py`. Must run before the nodes read the
         addresses.
         """
@@ -66,7 +66,7 @@ class LocalProject:
             self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
         await self.run_story_hook("prepare", network)
 
-    def has_feeds_for(self, workflow: "Workflow") -> bool:
+    def has_feeds_for(self, workflow: Workflow) -> bool:
         """Return True if the project declares a feed for the workflow."""
         return bool(self._load().feeds_of(workflow.name))
 
@@ -74,7 +74,7 @@ class LocalProject:
         """Return the names of the declared feeds that `register` has deployed on no chain."""
         return [name for name in self._load().feeds if name not in self.feeds]
 
-    async def register(self, payer: "Payer", workflow: "Workflow") -> "list[DeclaredFeed]":
+    async def register(self, payer: Payer, workflow: Workflow) -> list[DeclaredFeed]:
         """Register a workflow, and deploy, connect and return its declared feeds. Raises ConfigError or ChainError."""
         from hourglass.localnet.project.feeds import register_with_feeds
 
@@ -87,14 +87,14 @@ class LocalProject:
                 self.feeds[feed.name] = feed.address
         return feeds
 
-    async def try_run_story_script(self, network: "LocalNetwork") -> None:
+    async def try_run_story_script(self, network: LocalNetwork) -> None:
         """Run `play` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
         try:
             await self.run_story_hook("play", network)
         except HourglassError as error:
             self.say(f"[red]✗[/red] {escape(str(error))}")
 
-    async def watch_contracts(self, network: "LocalNetwork") -> None:
+    async def watch_contracts(self, network: LocalNetwork) -> None:
         """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
         from hourglass.localnet.project.contracts import read_local_references, resolve_locally
         from hourglass.operations.project.changes import changed_contracts
@@ -130,26 +130,26 @@ class LocalProject:
             (str(path.relative_to(self.folder)), path.stat().st_mtime_ns) for path in paths if path.is_file()
         }
 
-    def contracts(self, network: "LocalNetwork") -> "dict[Address, str]":
+    def contracts(self, network: LocalNetwork) -> dict[Address, str]:
         """Return the names of the project's deployed contracts, by address."""
         known = read_addresses(self.folder, network.anvil.chain_id)
         return {address: name for name, address in (known | self.feeds).items()}
 
-    def call_names(self, network: "LocalNetwork") -> "CallNames":
+    def call_names(self, network: LocalNetwork) -> CallNames:
         """Return the names of the project's functions, errors and contracts on all chains."""
         from hourglass.operations.project.call_names import CallNames
 
         names = CallNames.of_loaded(self.folder, network.second.anvil.chain_id if network.second else None)
         return replace(names, contracts={**names.contracts, **self.contracts(network)})
 
-    async def run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
+    async def run_story_hook(self, hook_name: str, network: LocalNetwork) -> None:
         """Run a function of `story.py` on a local network, as `run_hook` does."""
         from hourglass.testing.story import LocalChain
 
         chain = replace(LocalChain.from_anvil(network.anvil, self.say), feeds=self.feeds, prices=self.prices)
         await self.run_hook(hook_name, chain, is_fork=network.upstream is not None)
 
-    async def run_hook(self, hook_name: str, chain: "LocalChain", *, is_fork: bool = False) -> None:
+    async def run_hook(self, hook_name: str, chain: LocalChain, *, is_fork: bool = False) -> None:
         """Run a function of `story.py`, if the script defines it. Raises ConfigError if the function fails.
 
         A fork runs `prepare_fork` and `play_fork` instead, because `prepare` and `play` are written for mocks.

@@ -212,7 +212,7 @@ class Parties:
         folder = NodeFolder.make(self.folder, operator.name)
         releases = yaml.safe_load((folder.local_path / "agent.yaml").read_text("utf-8"))["releases"]
         # Real operators let no handler reach their own machine.
-        egress = operator.access.write(folder) | {"private_hosts": []}
+        egress: dict[str, Any] = operator.access.write(folder) | {"private_hosts": []}
         terms = {"delay_s": 0, "egress": egress, "environment": dict(operator.environment)}
         creators = [releases["creators"][0] | terms]
         return {

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import typer
 
@@ -33,8 +33,6 @@ from hourglass.settings.urls import UrlRule
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, ChainTime
 from messages.releases import ReleaseState, ReleaseStatus
-
-Report = TypeVar("Report", bound=ReleaseReport)
 
 MAX_LISTED_DEPENDENCIES = 3
 """The table counts further dependencies, so that hosts and secrets stand out. `agent review` lists them all."""
@@ -94,7 +92,7 @@ class RemoteAgent:
                 f"--url: cannot read the agent's status: {error}. Give the address of its `api` setting, such as "
                 "http://127.0.0.1:9000."
             ) from None
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             raise invalid_config_error(
                 "--url: the response is not the status of an agent, or that agent has version 0.6.0 or earlier."
             ) from None
@@ -268,7 +266,7 @@ def _parse_prefix(digest: str) -> str:
     return digest[2:].lower() if is_prefix else parse_digest(digest).hex()
 
 
-def _select(known: Sequence[Report], prefix: str, creator: str | None) -> Report:
+def _select[Report: ReleaseReport](known: Sequence[Report], prefix: str, creator: str | None) -> Report:
     """Return the only release whose digest begins with these hex digits. Raises ConfigError."""
     address = None if creator is None else parse_address_argument(creator)
     matching = [
@@ -294,7 +292,7 @@ async def _bundles(release: KnownRelease, bundles: Bundles) -> tuple[Bundle | No
     try:
         async with asyncio.timeout(PREVIOUS_TIMEOUT_S):
             return None if release.previous is None else await bundles.get(release, release.previous), new
-    except (HourglassError, TimeoutError):
+    except HourglassError, TimeoutError:
         return None, new  # everything is then shown as new
 
 

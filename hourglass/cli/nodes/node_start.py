@@ -4,7 +4,6 @@ import ctypes
 import resource
 import sys
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 from pydantic import BaseModel
@@ -20,7 +19,6 @@ from hourglass.settings.exposed_secrets import chmod_command, exposed_secrets, r
 from hourglass.settings.loading import load_node_settings
 from hourglass.settings.model_fields import format_setting_path, iter_setting_values
 
-Model = TypeVar("Model", bound=BaseModel)
 TLS_KEY_SETTINGS = frozenset({"client_key_file", "key_file"})
 """The names of the settings that hold the path of a TLS private key.
 
@@ -32,7 +30,7 @@ PR_SET_DUMPABLE = 4
 log = structlog.get_logger(__name__)
 
 
-def prepare_node(path: Path | None, model: type[Model]) -> Model:
+def prepare_node[Model: BaseModel](path: Path | None, model: type[Model]) -> Model:
     """Set up logging and process hardening, then load the node's settings. Raises ConfigError(INVALID_CONFIG)."""
     set_up_logs()
     log_slow_keystores()

@@ -70,7 +70,7 @@ class SwitchArguments:
         ),
     ] = None
 
-    def parse(self) -> "SwitchOptions":
+    def parse(self) -> SwitchOptions:
         """Return the options of the operation. Raises ConfigError."""
         from hourglass.operations.releases.switching import SwitchOptions
 
@@ -292,7 +292,7 @@ async def close(
     raise typer.Exit(Exit.PENDING if closing.pending and not dry_run else Exit.FINE)
 
 
-def _closing_fields(closing: "Closing", dry_run: bool) -> dict[str, Any]:
+def _closing_fields(closing: Closing, dry_run: bool) -> dict[str, Any]:
     from hourglass.secrets.redaction import redact
 
     return {
@@ -310,7 +310,7 @@ def _closing_fields(closing: "Closing", dry_run: bool) -> dict[str, Any]:
     }
 
 
-def _money_fields(money: "Money") -> dict[str, Any]:
+def _money_fields(money: Money) -> dict[str, Any]:
     return {
         "chain id": money.chain_id,
         "contract": str(money.contract),
@@ -323,7 +323,7 @@ def _money_fields(money: "Money") -> dict[str, Any]:
     }
 
 
-def _print_closing(closing: "Closing", dry_run: bool, chain_ids: list[int]) -> None:
+def _print_closing(closing: Closing, dry_run: bool, chain_ids: list[int]) -> None:
     from hourglass.operations.closing.outcome import format_total
 
     sections = {"Returned": closing.returned, "Pending": closing.pending, "Stays": closing.kept}

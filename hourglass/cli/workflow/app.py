@@ -193,9 +193,7 @@ async def graph(
         out.write_text(text, "utf-8")
 
 
-async def _load_registered_definition(
-    context: Context, name: str, creator: str | None
-) -> "WorkflowDefinition":
+async def _load_registered_definition(context: Context, name: str, creator: str | None) -> WorkflowDefinition:
     workflow = await context.workflow(name, creator)
     hash_only = await (await context.chain()).hash_only_phases(workflow.workflow_id) or frozenset()
     return workflow.definition.with_hash_only_phases(hash_only)

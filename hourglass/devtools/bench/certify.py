@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.bls.curve import G1_GENERATOR, Backend, G1Point, hash_to_g1
 from hourglass.bls.reference import ReferenceBackend
@@ -46,8 +46,6 @@ this sample.
 """
 REFERENCE_SAMPLE = 2
 BAD_SIGNERS = 10
-
-Case = TypeVar("Case")
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +191,7 @@ def _time_invalid_signature_search_ms(members: OperatorSetFixture, backend: Back
     return _min_cpu_time_ms([corrupt(sign_all(members, backend)) for _ in range(REPETITIONS)], search)
 
 
-def _min_cpu_time_ms(cases: Sequence[Case], run: Callable[[Case], object]) -> float:
+def _min_cpu_time_ms[Case](cases: Sequence[Case], run: Callable[[Case], object]) -> float:
     """Run each case once and return the lowest CPU time, in milliseconds."""
     best = float("inf")
     for case in cases:

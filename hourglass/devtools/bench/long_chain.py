@@ -117,9 +117,7 @@ def _empty_block_hash(before: Block, number: int) -> bytes:
 
 
 @asynccontextmanager
-async def run_aggregator_on_chain(
-    chain: CountingChain, account: Account
-) -> AsyncIterator["RunningAggregator"]:
+async def run_aggregator_on_chain(chain: CountingChain, account: Account) -> AsyncIterator[RunningAggregator]:
     """Start a production aggregator with no agents. It publishes requests for each open phase."""
     hub = MemoryHub()
     ready = asyncio.get_running_loop().create_future()

@@ -17,7 +17,7 @@ from functools import partial
 from http.client import HTTPConnection
 from math import inf
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 from urllib.parse import urlsplit
 
@@ -64,9 +64,6 @@ from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.schedules.terms import DAY_S, ScheduleKind
-
-T = TypeVar("T")
-
 
 INTERVAL_S = 600
 TEMPLATE = "security-monitor"
@@ -189,7 +186,7 @@ class VirtualNodes:
     connection: HTTPConnection = field(init=False)
     epoch: int = field(init=False)
 
-    async def simulate(self, count: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def simulate[T](self, count: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run `count` on virtual time, and return its result."""
         await self.anvil.set_automine(False)
         self.epoch = (await self.chain.head()).timestamp

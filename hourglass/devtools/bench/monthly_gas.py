@@ -326,8 +326,8 @@ def _scale_gains(
     without_refreshes = first - sum(sent.net_wei for sent in refreshes), *others
     return Balances(
         gain(before.author, after.author, -senders_wei - sum(update.cost_wei for update in updates)),
-        tuple(map(gain, before.operators, after.operators)),
-        tuple(map(gain, before.aggregators, without_refreshes, (senders_wei, 0))),
+        tuple(map(gain, before.operators, after.operators, strict=False)),
+        tuple(map(gain, before.aggregators, without_refreshes, (senders_wei, 0), strict=False)),
         gain(before.protocol, after.protocol),
         gain(before.unpaid, after.unpaid),
         round((after.verifier - before.verifier) * _refresh_weight(refreshes)),

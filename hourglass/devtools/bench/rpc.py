@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 from agent import node as agent_node
@@ -49,7 +49,6 @@ POLL_S = 1.0
 EVENT_INTERVAL_BLOCKS = 7
 """The number of blocks between two simulated events in the measurement of event delays."""
 
-Config = TypeVar("Config", AgentConfig, AggregatorConfig)
 NodeRunner = Callable[[EvmChain], Coroutine[Any, Any, None]]
 
 
@@ -154,7 +153,7 @@ async def measure(hours: int) -> list[dict[str, Any]]:
         return rows
 
 
-def _without_api(config: Config) -> Config:
+def _without_api[Config: (AgentConfig, AggregatorConfig)](config: Config) -> Config:
     return config.model_copy(update={"api": None})
 
 

@@ -265,7 +265,7 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
     ]
 
 
-async def measure_proof_latencies(proofs: AsyncGenerator[Any, None], seconds: int) -> list[float]:
+async def measure_proof_latencies(proofs: AsyncGenerator[Any], seconds: int) -> list[float]:
     """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time.
 
     The measurement ends after `seconds`, even if the stream has stalled.

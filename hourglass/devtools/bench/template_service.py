@@ -113,7 +113,7 @@ class GasMarket(NamedTuple):
     max_price_wei: int = MAX_GAS_PRICE_WEI
 
     @classmethod
-    def at_price(cls, price_wei: int) -> "GasMarket":
+    def at_price(cls, price_wei: int) -> GasMarket:
         """Return a market in which every transaction pays this price, of which a twentieth is the tip."""
         return cls(price_wei * 95 // 100, price_wei)
 
@@ -217,7 +217,7 @@ class TemplateService:
             await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(self.market.base_fee_wei))
             await self.anvil.mine_at(time)
 
-    async def start(self) -> "Execution":
+    async def start(self) -> Execution:
         """Start the schedule's next execution as soon as it is due."""
         (overview,) = await self.schedules.list_timed_overviews()
         assert overview.next_at is not None

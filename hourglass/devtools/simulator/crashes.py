@@ -130,7 +130,7 @@ class CrashableBus(MemoryBus):
         await self.process.pass_crash_point(CrashPoint.READ)
         return await super().count_listeners(stream, durable, subjects, notes)
 
-    async def _iter_deliveries(self, *subscription: Any) -> AsyncGenerator[MemoryDelivery, None]:
+    async def _iter_deliveries(self, *subscription: Any) -> AsyncGenerator[MemoryDelivery]:
         async with aclosing(super()._iter_deliveries(*subscription)) as deliveries:
             async for delivery in deliveries:
                 if self.is_withheld(delivery.data):

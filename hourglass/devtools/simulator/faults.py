@@ -239,7 +239,8 @@ async def _leave_and_join(world: SimulatedNetwork, fault: InjectedFault) -> None
     world.ledger.publish_table(operator_set, others, first.max_staleness_s)
     world.on_chain_changed("table")
     await asyncio.sleep(fault.lasts_s)
-    world.ledger.publish_table(operator_set, [*others, first.operators[leaving]], first.max_staleness_s)
+    everyone: Any = [*others, first.operators[leaving]]
+    world.ledger.publish_table(operator_set, everyone, first.max_staleness_s)
     world.on_chain_changed("table")
 
 

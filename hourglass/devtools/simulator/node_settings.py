@@ -1,15 +1,13 @@
 """Derives each simulated node's settings from the seed. They are those of `avs join`, unless the seed varies them."""
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from hourglass.devtools.simulator.plan import FaultKind, Plan, seeded_random
-
-Config = TypeVar("Config", AgentConfig, AggregatorConfig)
 
 OWN_SETTINGS_PROBABILITY = 1 / 3
 """The share of seeds in which nodes have their own settings. The other seeds run the shipped ones."""
@@ -54,7 +52,9 @@ def has_own_settings(plan: Plan, seed: int) -> bool:
     return FaultKind.OWN_SETTINGS in plan.faults and is_drawn
 
 
-def choose_settings(shipped: Config, plan: Plan, seed: int, node: str) -> Config:
+def choose_settings[Config: (AgentConfig, AggregatorConfig)](
+    shipped: Config, plan: Plan, seed: int, node: str
+) -> Config:
     """Return the settings of the node with this name, such as "agent 3"."""
     kind = node.partition(" ")[0]
     chosen: dict[str, float] = {}

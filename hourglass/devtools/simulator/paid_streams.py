@@ -96,7 +96,7 @@ class Script(NamedTuple):
     """True if an operator never runs a node."""
 
     @classmethod
-    def draw(cls, random: Random) -> "Script":
+    def draw(cls, random: Random) -> Script:
         """Draw a script. Doing so in advance makes it independent of the order in which tasks run."""
         deposit_wei = RATE.deposit_for(paid_workflow(BN254_SET).definition)
         return cls(

@@ -55,7 +55,7 @@ BASE = 1_000
 BN254_SET = 1
 ECDSA_SET = 2
 ON_BN254: dict[str, Any] = {"operator_set": BN254_SET, "threshold": "66.67%", "timeout": TIMEOUT_S}
-ON_ECDSA = ON_BN254 | {"operator_set": ECDSA_SET}
+ON_ECDSA: dict[str, Any] = ON_BN254 | {"operator_set": ECDSA_SET}
 """Options shared by all phases on the ECDSA operator set."""
 
 
@@ -288,7 +288,7 @@ def _single_phase_workflow(workflow: Workflow) -> Workflow:
 def _all_phase_types_workflow() -> Workflow:
     workflow = Workflow("five types")
     measure = workflow.immediate(name="measure", attempts=2, **ON_BN254)(_measure)
-    follow = workflow.continuous(  # type: ignore[no-untyped-call]
+    follow = workflow.continuous(
         name="follow", interval=INTERVAL_S, updates=TICKS, attempts=2, stored="hash", **ON_BN254
     )(_observe)
     agree = workflow.coordination(

@@ -63,12 +63,12 @@ class Tariff:
     storage: StoragePrices = STANDARD_PRICES
     has_vault: bool = True
     phase_fee: int = 0
-    stream_rate: "StreamRate | None" = None
+    stream_rate: StreamRate | None = None
     terms: Terms | None = None
     """The terms of an `AtCostVault`, or None for an earlier vault. `phase_fee` still holds a pricer's price."""
 
     @classmethod
-    def at_cost(cls, terms: Terms, storage: StoragePrices = STANDARD_PRICES) -> "Tariff":
+    def at_cost(cls, terms: Terms, storage: StoragePrices = STANDARD_PRICES) -> Tariff:
         """Return the tariff of an `AtCostVault` without a pricer."""
         return cls(storage, phase_fee=terms.phase_fee, terms=terms)
 
@@ -97,10 +97,10 @@ class Cost:
     forwarder_gas: int = 0
     """The part of `gas` that forwarders use on any chain, which that chain's gas deposit pays for."""
 
-    def __add__(self, other: "Cost") -> "Cost":
-        return Cost(*map(add, astuple(self), astuple(other)))
+    def __add__(self, other: Cost) -> Cost:
+        return Cost(*map(add, astuple(self), astuple(other), strict=True))
 
-    def times(self, count: float) -> "Cost":
+    def times(self, count: float) -> Cost:
         """Return the cost of this many repetitions."""
         gas, fee, *parts = (
             round(amount * count) for amount in (self.gas, self.fee, self.feed_gas, self.forwarder_gas)

@@ -54,12 +54,12 @@ class Service:
     event_schedules: int = 0
 
     @classmethod
-    def of(cls, workflow: "Workflow", definition: WorkflowDefinition | None = None) -> "Service":
+    def of(cls, workflow: Workflow, definition: WorkflowDefinition | None = None) -> Service:
         """Return a workflow's service. Pass `definition` if it has feeds that the code does not name."""
         return cls.started_by(definition or workflow.compile(), workflow._start_rules)
 
     @classmethod
-    def started_by(cls, definition: WorkflowDefinition, rules: Sequence[StartRule]) -> "Service":
+    def started_by(cls, definition: WorkflowDefinition, rules: Sequence[StartRule]) -> Service:
         """Return the service of a definition with these start rules."""
         event_schedules = 0
         for rule in rules:
@@ -97,7 +97,7 @@ class Load:
     """The most fees that one execution can cost in a day."""
 
     @classmethod
-    def of(cls, service: Service, tariff: Tariff) -> "Load":
+    def of(cls, service: Service, tariff: Tariff) -> Load:
         """Return the load of a service. `tariff` must have the terms of an `AtCostVault`."""
         definition = service.definition
         schedules = service.schedules
@@ -138,7 +138,7 @@ class _TimerLoad:
     busy_actions: float = 0.0
 
     @classmethod
-    def of(cls, service: Service, tariff: Tariff) -> "_TimerLoad":
+    def of(cls, service: Service, tariff: Tariff) -> _TimerLoad:
         if not service.schedules:
             return cls()
         costs = TimerCosts.of(service.definition, service.schedules, tariff)

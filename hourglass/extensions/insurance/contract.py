@@ -63,7 +63,7 @@ class EvmCover(DeployedContract):
     """
 
     @classmethod
-    async def find(cls, chain: EvmChain, named: Address | None = None) -> "EvmCover":
+    async def find(cls, chain: EvmChain, named: Address | None = None) -> EvmCover:
         """Return a client for the insurance contract at the address `named`.
 
         By default, the address is the one at which `hourglass deploy execution-cover` deploys the contract. Raises
@@ -86,7 +86,7 @@ class EvmCover(DeployedContract):
         return cover
 
     @classmethod
-    async def find_earlier(cls, chain: EvmChain) -> "dict[Build, EvmCover]":
+    async def find_earlier(cls, chain: EvmChain) -> dict[Build, EvmCover]:
         """Return clients for the replaced builds that are deployed for this state machine, newest first."""
         deployments = await find_earlier_deployments(chain, "ExecutionCover", str(chain.state_machine))
         return {build: cls(chain, address, build.contract) for build, address in deployments.items()}

@@ -120,7 +120,7 @@ class ServiceReader:
             activity = None
         return judge_service(survey.facts), activity
 
-    async def _survey(self, creator: Address, service: DeclaredService) -> "_Survey":
+    async def _survey(self, creator: Address, service: DeclaredService) -> _Survey:
         facts = ServiceFacts(
             name=service.name,
             creator=creator,

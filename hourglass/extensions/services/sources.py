@@ -90,7 +90,7 @@ class Window:
     @classmethod
     async def open(
         cls, cache: RecentLogs, days: int, not_before: int = 0, floor: BlockNumber = BlockNumber(0)
-    ) -> "Window":
+    ) -> Window:
         """Return the window of today and this many earlier days, without the blocks before a time."""
         head = await cache.chain.head()
         since = max(0, head.timestamp // DAY_S - days) * DAY_S
@@ -109,7 +109,7 @@ class Window:
         wanted = load_contract(contract).event_topic(event), *topics
         return await self.cache.find(emitter, wanted, self.first, self.head, self.may_stop)
 
-    async def with_earlier_blocks(self, since: int) -> "Window":
+    async def with_earlier_blocks(self, since: int) -> Window:
         """Return the window from a time on. Only if ranges are wide can it begin before the service."""
         since = max(since, self.not_before if narrow_range_of(self.chain) else 0)
         return replace(self, first=max(await self.cache.first_block_at(since, self.head), self.floor))
@@ -130,7 +130,7 @@ async def read_view(chain: Chain, contract: str, address: Address, function: str
         values = abi.decode_result(
             function, await chain.call_latest(address, abi.encode_call(function, *arguments))
         )
-    except (RevertedError, ValueError):
+    except RevertedError, ValueError:
         return None
     return values[0] if len(values) == 1 else values
 

@@ -24,7 +24,7 @@ POLL_S = 0.05
 
 
 async def deploy_locally(
-    folder: Path, network: "LocalNetwork", outlines: Outlines | None = None, progress: Progress | None = None
+    folder: Path, network: LocalNetwork, outlines: Outlines | None = None, progress: Progress | None = None
 ) -> list[DeployedProjectContract]:
     """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet.
 
@@ -48,7 +48,7 @@ async def deploy_locally(
     return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
 
 
-def local_chain_config(anvil: "DevelopmentChain", deployment: "Deployment") -> ChainConfig:
+def local_chain_config(anvil: DevelopmentChain, deployment: Deployment) -> ChainConfig:
     """Return the settings with which to connect to a local network's source chain."""
     return ChainConfig(
         rpc_url=anvil.rpc_url,
@@ -59,14 +59,14 @@ def local_chain_config(anvil: "DevelopmentChain", deployment: "Deployment") -> C
 
 
 async def resolve_locally(
-    folder: Path, anvil: "DevelopmentChain", deployment: "Deployment", outlines: Outlines | None
+    folder: Path, anvil: DevelopmentChain, deployment: Deployment, outlines: Outlines | None
 ) -> ResolvedProject:
     """Return the project for a local network's source chain. Raises ConfigError or ChainError."""
     async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
         return await ResolvedProject.read(folder, chain, outlines=outlines)
 
 
-async def read_local_references(anvil: "DevelopmentChain", deployment: "Deployment") -> References:
+async def read_local_references(anvil: DevelopmentChain, deployment: Deployment) -> References:
     """Return the values of the `$name` references on a local network's source chain. Raises ChainError."""
     async with EvmChain.connect(local_chain_config(anvil, deployment)) as chain:
         return await read_references(chain, deployment.admin.address, deployment.deliveries)

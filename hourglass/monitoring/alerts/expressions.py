@@ -39,7 +39,7 @@ class MetricHistory:
     )
     """The time and amount of each counter's recent increases."""
 
-    def update(self, families: "Iterable[Family]", now: float) -> None:
+    def update(self, families: Iterable[Family], now: float) -> None:
         """Replace the stored values with the current metrics, and record the increases of counters.
 
         The first update only sets the baseline. A series that appears later has grown from zero: a counter with a
@@ -101,25 +101,25 @@ class Expression(ABC):
     def evaluate(self, metrics: MetricHistory) -> Vector:
         """Return the expression's current value for each label set."""
 
-    def __add__(self, other: "Expression | float") -> "Expression":
+    def __add__(self, other: Expression | float) -> Expression:
         return Arithmetic("+", self, _to_expression(other))
 
-    def __radd__(self, other: float) -> "Expression":
+    def __radd__(self, other: float) -> Expression:
         return Arithmetic("+", Constant(other), self)
 
-    def __sub__(self, other: "Expression | float") -> "Expression":
+    def __sub__(self, other: Expression | float) -> Expression:
         return Arithmetic("-", self, _to_expression(other))
 
-    def __lt__(self, other: "Expression | float") -> "Expression":
+    def __lt__(self, other: Expression | float) -> Expression:
         return ComparisonExpression("<", self, _to_expression(other))
 
-    def __gt__(self, other: "Expression | float") -> "Expression":
+    def __gt__(self, other: Expression | float) -> Expression:
         return ComparisonExpression(">", self, _to_expression(other))
 
-    def __and__(self, other: "Expression") -> "Expression":
+    def __and__(self, other: Expression) -> Expression:
         return And("and", self, other)
 
-    def __or__(self, other: "Expression") -> "Expression":
+    def __or__(self, other: Expression) -> Expression:
         return Or("or", self, other)
 
 

@@ -27,7 +27,7 @@ class Webhook:
     _headers: dict[str, str] = field(default_factory=dict, repr=False)
 
     @classmethod
-    def from_config(cls, config: AlertsConfig) -> "Webhook":
+    def from_config(cls, config: AlertsConfig) -> Webhook:
         """Create a client without connecting. Raises `ConfigError(KEY_UNUSABLE)` if the token file is invalid."""
         return cls(config.url, {} if config.token_file is None else _read_auth_header(config.token_file))
 

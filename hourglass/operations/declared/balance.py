@@ -58,7 +58,7 @@ class Part:
     """The replaced vaults in which `with_unmoved_projects` has found a record of this project, latest first."""
 
     @classmethod
-    async def read(cls, site: DeploymentSite, at: AtCostVault | GasDeposits, names: Iterable[str]) -> "Part":
+    async def read(cls, site: DeploymentSite, at: AtCostVault | GasDeposits, names: Iterable[str]) -> Part:
         """Return the part of the project whose workflows have these names."""
         owner = site.target.address
         machine = site.source.chain.state_machine
@@ -79,7 +79,7 @@ class Part:
         is_misplaced = bool(own and keys[1:]) and (await at.part_of(owner, keys[:1]))[0] != own
         return cls(site, at, label, keys, own, total - own, is_misplaced, limit, balance)
 
-    async def with_unmoved_projects(self) -> "Part":
+    async def with_unmoved_projects(self) -> Part:
         """Return the part with the unrecorded rest of a moved budget as the other projects' share.
 
         A move copies the whole budget, but only the part of the project that is published, because a record marks a

@@ -32,7 +32,7 @@ class NewSchedule:
     @classmethod
     async def prepare(
         cls, plan: Plan, creator: ScheduleCreator, version: RegisteredWorkflow, rule: StartRule
-    ) -> "NewSchedule":
+    ) -> NewSchedule:
         """Choose the limits, and add the hold on the predecessor, which the creation must follow. Raises ChainError."""
         key = (creator.workflow, rule)
         timing = timing_of(rule)

@@ -77,7 +77,7 @@ class _RequestedSchedules:
         request: RequestedDeposits,
         version: RegisteredWorkflow,
         rules: Sequence[TriggerRule],
-    ) -> "_RequestedSchedules":
+    ) -> _RequestedSchedules:
         """Choose each new schedule's limits, and add the holds that must precede it. Raises ChainError."""
         name = version.definition.name
         creator = ScheduleCreator(

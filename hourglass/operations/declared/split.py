@@ -6,11 +6,9 @@ The shares depend on no price, so publishing again gives the same amounts.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction
-from typing import TypeVar
 
 from hourglass.operations.project.funding_settings import Budget, FundingConfig, GasBudget
 
-B = TypeVar("B", bound=Budget)
 BALANCE_SHARE = 10
 
 
@@ -109,7 +107,7 @@ def split_funding(funding: FundingConfig, needs: Needs, chain_id: int) -> Split:
     unallotted = deposit - needs.schedules * part(deposits.schedules, needs.schedules)
     unallotted -= sum(map(part, (deposits.balance, deposits.renewals, deposits.gas)))
 
-    def allot(given: B, share: int, budget_share: int, count: int = 1) -> B:
+    def allot[B: Budget](given: B, share: int, budget_share: int, count: int = 1) -> B:
         nonlocal unallotted
         extra, unallotted = divmod(unallotted, count)
         per_day = None
@@ -168,7 +166,7 @@ def _find_sponsored(funding: FundingConfig, needs: Needs) -> tuple[bool, bool]:
     return needs.has_budgets and schedules, needs.has_budgets and renewals
 
 
-def _refine(given: B, deposit: int, per_day: int | None) -> B:
+def _refine[B: Budget](given: B, deposit: int, per_day: int | None) -> B:
     """Add the amounts to an account's settings. A daily limit in the settings takes precedence."""
     return given.model_copy(
         update={"deposit": deposit, "per_day": per_day if given.per_day is None else given.per_day}

@@ -27,13 +27,13 @@ class TriggerKey:
     traits: frozenset[Hashable]
 
     @classmethod
-    def of_timing(cls, workflow: str, timing: Schedule) -> "TriggerKey":
+    def of_timing(cls, workflow: str, timing: Schedule) -> TriggerKey:
         """Return the trigger of a timed schedule."""
         when = timing.interval_s if timing.cron is None else timing.cron.as_tuple()
         return cls(workflow, "time", frozenset({("when", when), ("payload", timing.payload)}))
 
     @classmethod
-    def of_event(cls, workflow: str, emitter: Address, topics: tuple[bytes | None, ...]) -> "TriggerKey":
+    def of_event(cls, workflow: str, emitter: Address, topics: tuple[bytes | None, ...]) -> TriggerKey:
         """Return the trigger of a schedule for events or for results."""
         if is_phase_result_log(topics):
             creator, name, phase = topics[LOGGED_TOPIC_COUNT : LOGGED_TOPIC_COUNT + 3]
@@ -41,7 +41,7 @@ class TriggerKey:
         filters = {(index, topic) for index, topic in enumerate(topics) if topic is not None}
         return cls(workflow, "event", frozenset({emitter, *filters}))
 
-    def resemblance(self, other: "TriggerKey") -> int:
+    def resemblance(self, other: TriggerKey) -> int:
         """Return the number of shared traits, or -1 for another kind of trigger."""
         return len(self.traits & other.traits) if self.kind == other.kind else -1
 

@@ -56,7 +56,7 @@ class ExecutionBill:
     @classmethod
     async def read(
         cls, vault: AtCostVault, execution: ExecutionId, with_earlier_fields: bool
-    ) -> "ExecutionBill":
+    ) -> ExecutionBill:
         """Read an execution's bill. Raises ConfigError if the execution paid nothing to this vault."""
         escrow = await vault.escrow(execution)
         view = await vault.chain.execution(execution)

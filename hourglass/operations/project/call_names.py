@@ -25,7 +25,7 @@ class CallNames(Names):
     """The names that a project declares."""
 
     @classmethod
-    def of_loaded(cls, folder: Path | None = None, chain_id: int | None = None) -> "CallNames":
+    def of_loaded(cls, folder: Path | None = None, chain_id: int | None = None) -> CallNames:
         """Return what `contract` has read in this process, and the `calls` and addresses in a project's files."""
         declarations = list[Declaration]()
         contracts = {}
@@ -43,7 +43,7 @@ class CallNames(Names):
         return replace(cls.of(declarations, contracts), booleans=frozenset(booleans))
 
     @classmethod
-    def of_project(cls, chain_id: int | None = None) -> "CallNames":
+    def of_project(cls, chain_id: int | None = None) -> CallNames:
         """Execute the workflows of the current folder's project, if there is one, and return its names."""
         folder = None
         # Whatever a workflow's file prints must not corrupt a command's JSON.

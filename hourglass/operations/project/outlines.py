@@ -55,7 +55,7 @@ class Outline:
     """The phase's name, the chain ID and the signature of each token function that a forwarder lists."""
 
     @classmethod
-    def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
+    def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> Outline:
         """Return the outline of a loaded workflow. Raises DefinitionError."""
         definition = workflow.compile()
         deliveries = dict[str, tuple[int, ...]]()

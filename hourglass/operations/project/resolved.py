@@ -59,14 +59,14 @@ class ResolvedProject:
     """True if the arguments are only checked. Any key type and any stake will then do."""
 
     @classmethod
-    def offline(cls, folder: Path, outlines: Outlines | None = None) -> "ResolvedProject":
+    def offline(cls, folder: Path, outlines: Outlines | None = None) -> ResolvedProject:
         """Return the project as on a network where nothing is deployed. Raises ConfigError."""
         return cls(folder, load_project(folder), outlines or Outlines(folder))
 
     @classmethod
     async def read(
         cls, folder: Path, source: EvmChain, target: EvmChain | None = None, outlines: Outlines | None = None
-    ) -> "ResolvedProject":
+    ) -> ResolvedProject:
         """Return the project for the source chain, or for `target`. Raises ConfigError or ChainError."""
         config, is_rehearsal = await load_project_on(folder, source)
         project = cls(

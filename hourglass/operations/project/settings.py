@@ -142,7 +142,7 @@ class ProjectConfig(StrictModel):
     """The contents of the project's releases."""
 
     @model_validator(mode="after")
-    def _check_policy_names(self) -> "ProjectConfig":
+    def _check_policy_names(self) -> ProjectConfig:
         if shared := self.policies.keys() & {*self.all_contracts, *self.destination_contracts}:
             raise ValueError(f"{min(shared)} names both a policy and a contract: rename one of them")
         for name, feed in self.feeds.items():

@@ -94,9 +94,7 @@ class Readiness:
     """Each operator with each of the quorums' operator sets in which that operator does not accept the creator."""
 
     @classmethod
-    def of(
-        cls, quorums: tuple[Quorum, ...], notes: AgentNotes, creator: Address, digest: bytes
-    ) -> "Readiness":
+    def of(cls, quorums: tuple[Quorum, ...], notes: AgentNotes, creator: Address, digest: bytes) -> Readiness:
         """Extract one release's states from the agents' metadata."""
         states = {
             operator: None

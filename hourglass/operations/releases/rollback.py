@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TypeVar
 
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import HourglassError
@@ -31,8 +30,6 @@ from hourglass.operations.schedules.reusable import list_own_schedules
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of
-
-T = TypeVar("T")
 
 
 async def roll_back(payer: Payer, digest: str | None, project: str | None, options: SwitchOptions) -> Switch:
@@ -165,7 +162,7 @@ async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -
         if version.definition_hash == versions[-1].definition_hash
     ]
 
-    async def newest(read: Callable[..., Awaitable[T | None]], *arguments: int) -> T | None:
+    async def newest[T](read: Callable[..., Awaitable[T | None]], *arguments: int) -> T | None:
         for workflow_id in ids:
             if value := await read(workflow_id, *arguments):
                 return value

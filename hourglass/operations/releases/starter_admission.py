@@ -34,7 +34,7 @@ class Listing:
     missing: Sequence[Address]
     listed: Set[Address]
 
-    def covers(self, later: "Listing") -> bool:
+    def covers(self, later: Listing) -> bool:
         """Return True if consent to this step extends to a later listing, which undoes no removal since then."""
         is_same_policy = str(self.site.policy) == str(later.site.policy)
         return (

@@ -211,7 +211,7 @@ class _Review:
     async def _view(self, kind: ConsumerKind, view: str, *arguments: object) -> Any:
         return (await self.chain.view(load_contract(kind), self.consumer.account, view, *arguments))[0]
 
-    def _find_entry(self) -> "_Entry | None":
+    def _find_entry(self) -> _Entry | None:
         if project := find_project_of(self.workflow):
             for name, spec in entries_for(self.consumer, *project).items():
                 if isinstance(spec, dict) and is_forwarder(spec):

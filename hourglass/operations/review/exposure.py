@@ -14,7 +14,7 @@ class Exposure:
     budget: int
     is_capped: bool
     """True if the vault is known to let at most `MAX_BUDGETS_PER_DAY` budgets leave a balance in a UTC day."""
-    prepared: "Exposure | None" = None
+    prepared: Exposure | None = None
     """The account's balance in the next vault, which obeys the state machine before the switch too."""
     replaced: int = 0
     """The account's balances in replaced vaults, which no budget is known to protect."""

@@ -60,7 +60,7 @@ class ActionCosts:
         return cls(gas, reserved_gas, gas * max(1, DAY_S // max(BUSY_GAP_S, interval_of(phase))))
 
     @classmethod
-    def combine(cls, parts: Iterable["ActionCosts"]) -> Self | None:
+    def combine(cls, parts: Iterable[ActionCosts]) -> Self | None:
         """Return the costs of several forwarders, or None if there are none."""
         if not (costs := list(parts)):
             return None

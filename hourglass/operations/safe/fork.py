@@ -55,7 +55,7 @@ class Fork:
 
     @classmethod
     @asynccontextmanager
-    async def start(cls, real: RpcConnection, chain_id: int) -> AsyncIterator["Fork"]:
+    async def start(cls, real: RpcConnection, chain_id: int) -> AsyncIterator[Fork]:
         """Fork the chain at its latest block. Raises ConfigError if anvil does not start, or ChainError."""
         from hourglass.chain.endpoints.http import open_rpc  # importing the client must not load aiohttp
 

@@ -30,7 +30,7 @@ class ForkWrites:
     code_bytes: int
 
     @classmethod
-    def from_trace(cls, trace: Mapping[str, Any], sender: str) -> "ForkWrites":
+    def from_trace(cls, trace: Mapping[str, Any], sender: str) -> ForkWrites:
         """Count the writes in the result of `prestateTracer` in diff mode.
 
         The `sender` never counts as a new account, because a real transaction's sender has ether.

@@ -197,7 +197,7 @@ class SafeSimulation:
 
     @classmethod
     @asynccontextmanager
-    async def start(cls, safe: Address) -> AsyncIterator["SafeSimulation"]:
+    async def start(cls, safe: Address) -> AsyncIterator[SafeSimulation]:
         """Simulate in the current task and in the tasks that it starts. Other tasks are not affected.
 
         Connections that these tasks open with `open_endpoints` join the simulation. Afterwards, they read the real
@@ -221,7 +221,7 @@ class SafeSimulation:
         """Reject further calls, which a task that is still running might add after the batch was verified."""
         self._is_open = False
 
-    async def add(self, connection: "_Connection", chain_id: int, call: SafeCall) -> str:
+    async def add(self, connection: _Connection, chain_id: int, call: SafeCall) -> str:
         """Add a call to a chain's batch. Raises RpcRefusedError if it reverts, ConfigError or ChainError."""
         async with self._locks[chain_id]:
             if not self._is_open:
@@ -233,7 +233,7 @@ class SafeSimulation:
                 self.chains[chain_id] = await self._fork(connection, chain_id)
             return await self.chains[chain_id].add(call)
 
-    async def _fork(self, connection: "_Connection", chain_id: int) -> SimulatedChain:
+    async def _fork(self, connection: _Connection, chain_id: int) -> SimulatedChain:
         if connection.config is not None:
             # The fork has its own connection, because the operation may close its connection early.
             config = connection.config.model_copy(update={"chain_id": chain_id})

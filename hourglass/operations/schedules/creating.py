@@ -91,12 +91,12 @@ class WorkflowStartRules:
     """The origin that the new schedules record."""
 
     @classmethod
-    def from_workflow(cls, workflow: Workflow) -> "WorkflowStartRules":
+    def from_workflow(cls, workflow: Workflow) -> WorkflowStartRules:
         """Collect the rules that a workflow's code declares."""
         return cls.declaring(*workflow._start_rules)
 
     @classmethod
-    def declaring(cls, *rules: StartRule) -> "WorkflowStartRules":
+    def declaring(cls, *rules: StartRule) -> WorkflowStartRules:
         """Return these rules as a project's declarations, whose schedules a later publication may end."""
         return cls(rules, ScheduleMark.DECLARED)
 
@@ -108,7 +108,7 @@ class WorkflowStartRules:
         """The terms of the timers."""
         return list_timings(self.rules)
 
-    def distinct(self) -> "WorkflowStartRules":
+    def distinct(self) -> WorkflowStartRules:
         """Return the rules without repetitions."""
         return replace(self, rules=tuple(dict.fromkeys(self.rules)))
 
@@ -178,7 +178,7 @@ class ScheduleCreator:
     @classmethod
     async def for_balance(
         cls, account: ScheduleAccount, creator: Address, workflow: str, limits: SpendingLimits
-    ) -> "ScheduleCreator":
+    ) -> ScheduleCreator:
         """Return a creator of schedules without deposits. Raises ConfigError if the account cannot sponsor them."""
         if (vault := await AtCostVault.current(account.chain)) is None:
             problem = "The network has no fee vault with balances"

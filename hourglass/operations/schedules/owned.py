@@ -36,7 +36,7 @@ class OwnedAccount:
         return f"the schedule {self.address} of {self.overview.workflow}"
 
     @classmethod
-    def of_schedule(cls, overview: ScheduleOverview) -> "OwnedAccount":
+    def of_schedule(cls, overview: ScheduleOverview) -> OwnedAccount:
         """Return the account of a schedule."""
         return cls(overview.schedule, has_ended(overview), overview)
 

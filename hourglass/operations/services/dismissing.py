@@ -74,7 +74,7 @@ class Dismissal:
         """True if the reading shows no result that has served the event, or can."""
         return not (self.acted or self.can_still_act or self.void or self.history.indirect_effects)
 
-    def has_changed_since(self, planned: "Dismissal") -> bool:
+    def has_changed_since(self, planned: Dismissal) -> bool:
         """Return True if something has acted, or can, that the plan did not show as such."""
         known = {delivery.key for delivery in planned.history.deliveries}
         shown = {delivery.key for delivery in (*planned.acted, *planned.can_still_act)}

@@ -342,7 +342,7 @@ class MemoryBus:
         notes: MetadataProvider,
         only: SubjectFilter,
         subscription: object,
-    ) -> AsyncGenerator[MemoryDelivery, None]:
+    ) -> AsyncGenerator[MemoryDelivery]:
         loop = asyncio.get_running_loop()
         arriving: list[tuple[float, int, MemoryDelivery]] = []
         connected_at: float | None = None

@@ -27,11 +27,12 @@ class MemoryJournal:
     _deferrals: dict[DeferralScope, ChainTime] = field(default_factory=dict)
     _heartbeat_clock: LocalTime | None = None
 
-    def copy(self) -> "MemoryJournal":
+    def copy(self) -> MemoryJournal:
         """Return an independent snapshot of the journal, to simulate a backup."""
         attestations = {slot: dict(rounds) for slot, rounds in self._attestations.items()}
         copies = {field.name: copy(getattr(self, field.name)) for field in fields(self)}
-        return MemoryJournal(**copies | {"_attestations": attestations})
+        copies["_attestations"] = attestations
+        return MemoryJournal(**copies)
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if the journal may hold an attestation or an observation for the slot."""

@@ -4,14 +4,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from random import Random
-from typing import TypeVar
 
 from hourglass.testing.life.faults import KINDS, UPGRADE
 from hourglass.testing.life.story import Story
 from hourglass.testing.life.units import BLOCK_S, HOUR, MINUTE, format_span, parse_seconds
 from hourglass.workflow.phase_arguments import Duration
 
-T = TypeVar("T")
 FIRST_START_S = HOUR
 SECOND_FAULT_CHANCE = 0.3
 LEAD_S = MINUTE
@@ -110,7 +108,7 @@ class Planner:
         """Record when something was mined in an episode, if it is its story's first."""
         self.steps_s.setdefault(episode.story, steps_s)
 
-    def _deal(self, cards: Sequence[T]) -> Iterator[T]:
+    def _deal[T](self, cards: Sequence[T]) -> Iterator[T]:
         while True:
             yield from self.random.sample(cards, len(cards))
 

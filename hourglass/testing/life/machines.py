@@ -80,7 +80,7 @@ class Machine(ABC):
         while True:
             try:
                 await self._run(MemoryBus(self.site.hub, link=Link(delay_s=BUS_DELAY_S)))
-            except (ChainError, BusError):
+            except ChainError, BusError:
                 await asyncio.sleep(RESTART_S)
 
     @abstractmethod

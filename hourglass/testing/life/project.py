@@ -40,7 +40,7 @@ class Project:
     """The function of that name in `story.py`."""
 
     @classmethod
-    def load(cls, start: Path) -> "Project":
+    def load(cls, start: Path) -> Project:
         """Compile and load the project that contains a folder. Raises ConfigError, ReleaseError or DefinitionError."""
         folder = project_folder(start.resolve())
         if not (folder / PROJECT).is_file():

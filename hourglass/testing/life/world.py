@@ -61,7 +61,7 @@ class StageHooks:
         """Deploy the AVS that runs the project."""
         return await deploy_avs(chain, project.operator_sets, operators, project.required_stake)
 
-    async def deploy_destinations(self, world: "World") -> None:
+    async def deploy_destinations(self, world: World) -> None:
         """Set up the destination chains of a world whose AVS has just been deployed."""
 
     def list_destinations(self, rpc_url: str) -> tuple[OtherChainConfig, ...]:

@@ -5,7 +5,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial, wraps
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.triggers import compare_phase
@@ -33,8 +33,7 @@ from hourglass.workflow.reducers.basic import Reducer
 from hourglass.workflow.reducers.tolerance import ValueTolerance
 from hourglass.workflow.schedules.terms import parse_uint32_seconds
 
-T = TypeVar("T")
-Handler = Callable[[Context], Coroutine[Any, Any, T]]
+type Handler[T] = Callable[[Context], Coroutine[Any, Any, T]]
 Watch = Callable[[Context], Awaitable[int | bytes | list[bytes]]]
 When = Callable[[Context], "Condition | Phase[bool] | bool | Awaitable[Condition | Phase[bool] | bool]"]
 
@@ -50,7 +49,7 @@ class CheckedContext(Context):
     )
 
 
-def checkable(function: Handler[T]) -> Handler[T]:
+def checkable[T](function: Handler[T]) -> Handler[T]:
     """Wrap a handler so that a `CheckedContext` can check its calls. With any other context, nothing changes."""
 
     @wraps(function)
@@ -70,11 +69,11 @@ class PhaseSettings:
     operator_set: int
     threshold: BasisPoints
     timeout_s: int
-    after: "tuple[Phase[Any] | str, ...]" = ()
+    after: tuple[Phase[Any] | str, ...] = ()
     avs: Address | None = None
     required_stake: int = 0
     attempts: int = 1
-    on_failure: "str | Phase[Any]" = "fail"
+    on_failure: str | Phase[Any] = "fail"
     hash_only: bool = False
     consumer: Consumer | None = None
     remote_consumers: tuple[Consumer, ...] = ()
@@ -91,7 +90,7 @@ class Branch:
     """The stored form of the condition that the author gave to `when` or `otherwise`, if any."""
     path: tuple[Condition, ...] = ()
     """The other terms of its condition, for `published_gates`."""
-    previous: "Phase[Any] | None" = None
+    previous: Phase[Any] | None = None
     """The alternative before this one, after whose dependencies it runs."""
     awaited: tuple[str, ...] = ()
     """The names of the derived dependencies, whose skip does not stop it."""
@@ -137,7 +136,7 @@ phases_used_as_values: ContextVar[list[tuple[str, bool]] | None] = ContextVar(
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
-class Phase(PhaseReference[T]):
+class Phase[T](PhaseReference[T]):
     """A phase of a workflow, as returned by the `Workflow` decorators.
 
     Pass a phase to `after`, `Context.result` or `Execution.result`. The type parameter is the type of its result.

@@ -57,7 +57,7 @@ class BranchPhases(ConditionalPhases):
 
     def when(
         self,
-        condition: "Condition | Phase[bool] | When",
+        condition: Condition | Phase[bool] | When,
         *,
         operator_set: int | None = None,
         threshold: str | int | None = None,
@@ -109,7 +109,7 @@ class BranchPhases(ConditionalPhases):
         self,
         branch: Phase[Any],
         *,
-        when: "Condition | Phase[bool] | When | None" = None,
+        when: Condition | Phase[bool] | When | None = None,
         operator_set: int | None = None,
         threshold: str | int | None = None,
         timeout: Duration | None = None,
@@ -184,7 +184,7 @@ class BranchPhases(ConditionalPhases):
     def _add_branch(
         self,
         handler: Handler[Any],
-        when: "Condition | Phase[bool] | When | None",
+        when: Condition | Phase[bool] | When | None,
         previous: Phase[Any] | None,
         operator_set: int | None,
         threshold: str | int | None,

@@ -35,6 +35,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
 from hourglass.workflow.conditions.trigger_encoding import encode, has_event_filters, needs_code
 from hourglass.workflow.conditions.trigger_rules import needs_offchain_data
 from hourglass.workflow.definition import TriggerMode
+from hourglass.workflow.function_signatures import read_signature
 from hourglass.workflow.phase_arguments import (
     Duration,
     check_handler_signature,
@@ -68,7 +69,7 @@ class ConditionalPhases(PhaseGraph):
         operator_set: int | None = None,
         threshold: str | int | None = None,
         timeout: Duration | None = None,
-        when: "Condition | Phase[bool] | When",
+        when: Condition | Phase[bool] | When,
         triggered_by: str = "operators",
         watch: Watch | None = None,
         look_every: Duration | None = None,
@@ -131,7 +132,7 @@ class ConditionalPhases(PhaseGraph):
     def _build_conditional(
         self,
         handler: Handler[Any],
-        when: "Condition | Phase[bool] | When",
+        when: Condition | Phase[bool] | When,
         operator_set: int | None,
         threshold: str | int | None,
         timeout: Duration | None,
@@ -227,7 +228,7 @@ def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, W
 
 def _check_when_option(when: When, mode: TriggerMode, where: str) -> None:
     try:
-        inspect.signature(when).bind(None)
+        read_signature(when).bind(None)
     except TypeError as error:
         raise DefinitionError(
             f"{where}: `when` is called with the context only: write `when=lambda ctx: …`."

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from decimal import Decimal
-from typing import Any, Literal, TypeVar, Unpack, overload
+from typing import Any, Literal, Unpack, overload
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.action_streams import OVERLAP_S, RESTART_EVERY, build_action_stream
@@ -39,7 +39,6 @@ from hourglass.workflow.streams.series import Series, encode_continuous_metadata
 from hourglass.workflow.streams.tick_depth import SUGGESTED_DEPTH, allows_depth, with_depth
 from hourglass.workflow.streams.update_rule_markers import details_marker
 
-T = TypeVar("T")
 KEEP_MODES = ("all", "latest")
 """The valid values of a CONTINUOUS phase's `keep` option."""
 
@@ -65,7 +64,7 @@ class ContinuousPhases(PhaseGraph):
     ) -> Callable[[Handler[int | Decimal]], Phase[Series[int]]]: ...
 
     @overload
-    def continuous(
+    def continuous[T](
         self,
         *,
         operator_set: int | None = None,
@@ -97,7 +96,7 @@ class ContinuousPhases(PhaseGraph):
     ) -> StreamDecorator: ...
 
     @overload
-    def continuous(
+    def continuous[T](
         self,
         *,
         operator_set: int | None = None,
@@ -113,7 +112,7 @@ class ContinuousPhases(PhaseGraph):
     ) -> Callable[[Handler[T | Decimal]], Phase[Latest[T]]]: ...
 
     @overload
-    def continuous(
+    def continuous[T](
         self,
         *,
         operator_set: int | None = None,

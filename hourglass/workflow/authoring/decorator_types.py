@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from decimal import Decimal
-from typing import Any, Protocol, TypedDict, TypeVar, overload
+from typing import Any, Protocol, TypedDict, overload
 
 from hourglass.workflow.authoring.authored_phase import Handler, Phase
 from hourglass.workflow.definition import Consumer
@@ -11,8 +11,6 @@ from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.streams.keyed.tree import MerkleRoot
 from hourglass.workflow.streams.latest import Latest
-
-T = TypeVar("T")
 
 
 class PhaseKeywords(TypedDict, total=False):
@@ -43,7 +41,7 @@ class ResultDecorator(Protocol):
     def __call__(self, handler: Handler[Decimal], /) -> Phase[int]: ...
 
     @overload
-    def __call__(self, handler: Handler[T], /) -> Phase[T]: ...
+    def __call__[T](self, handler: Handler[T], /) -> Phase[T]: ...
 
 
 class StreamDecorator(Protocol):

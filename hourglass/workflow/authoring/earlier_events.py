@@ -20,7 +20,7 @@ class AwaitedLogs(NamedTuple):
     emitter: Address | None = None
     topics: tuple[bytes, ...] = ()
 
-    def overlaps(self, other: "AwaitedLogs") -> bool:
+    def overlaps(self, other: AwaitedLogs) -> bool:
         """Return True if one log could be among both."""
         if None not in (self.emitter, other.emitter) and self.emitter != other.emitter:
             return False

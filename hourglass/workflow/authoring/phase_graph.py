@@ -3,7 +3,7 @@
 import inspect
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar, get_args, get_origin
+from typing import Any, get_args, get_origin
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import Handler, Phase, PhaseSettings, checkable
@@ -46,8 +46,6 @@ from hourglass.workflow.rules import Rules, current_rules
 from hourglass.workflow.streams.actions import calls_codec_of
 from hourglass.workflow.streams.decimals import scaled_annotation
 from hourglass.workflow.streams.keyed.observations import KEYED
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -93,7 +91,7 @@ class PhaseGraph(AutomaticStarts):
                 problem = f"`{name}` of {where} is a mapping, whose values are ignored"
                 self._doubts.append(f"{problem}: write a list, or `{name}=list(…)` to keep only its keys.")
 
-    def _add_phase(self, phase: Phase[T]) -> Phase[T]:
+    def _add_phase[T](self, phase: Phase[T]) -> Phase[T]:
         if any(phase.name == other.name for other in self.phases):
             raise DefinitionError(
                 f"phase {phase.name!r}: another phase has this name. In a loop, give each its own `name=`."
@@ -122,7 +120,7 @@ class PhaseGraph(AutomaticStarts):
         """True if the workflow follows the rules 1, but release 0.9.0 would refuse it or run it differently."""
         return self._rules is Rules.UNSTATED and is_corrected(self.phases)
 
-    def _build_phase(
+    def _build_phase[T](
         self,
         phase_type: PhaseType,
         handler: Handler[T],

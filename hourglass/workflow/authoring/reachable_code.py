@@ -27,6 +27,7 @@ from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.encoding.abi_signatures import EventSignature, parse_event_signature
 from hourglass.workflow.encoding.calls import Contract
+from hourglass.workflow.function_signatures import read_signature
 
 MAX_VALUES = 10_000
 """The search ends after this many values, which only a library's code or a large table reaches."""
@@ -55,7 +56,7 @@ class Reach:
     """True if the code uses a collection of phases, conditions or functions, of which it may choose only some."""
 
     @classmethod
-    def of(cls, function: object) -> "Reach":
+    def of(cls, function: object) -> Reach:
         """Return the reach of a function, a method or a `partial`. That of another kind of callable is empty."""
         functions = list[FunctionType]()
         uses = list[Use]()
@@ -251,7 +252,7 @@ def _is_branching(operation: str) -> bool:
 
 def _list_leading_values(function: FunctionType) -> Iterator[object]:
     """Yield the variables and default arguments that a function loads before its first conditional jump."""
-    parameters = inspect.signature(function, follow_wrapped=False).parameters
+    parameters = read_signature(function, follow_wrapped=False).parameters
     defaults = {name: given.default for name, given in parameters.items()}
     variables = list_variables(function)
     for step in takewhile(lambda step: not _is_branching(step.opname), dis.get_instructions(function)):

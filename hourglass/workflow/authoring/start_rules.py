@@ -102,7 +102,7 @@ class UpstreamWorkflow(Protocol):
     _rules: Rules
 
     @property
-    def phases(self) -> "Sequence[Phase[Any]]":
+    def phases(self) -> Sequence[Phase[Any]]:
         """The workflow's phases, in definition order."""
         ...
 

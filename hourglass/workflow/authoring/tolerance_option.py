@@ -1,7 +1,7 @@
 """Compiles the `tolerance` option of a phase, and checks it against the handler's type and the reducer."""
 
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import Phase
@@ -31,7 +31,7 @@ from hourglass.workflow.reducers.tolerance import (
 )
 from hourglass.workflow.streams.keyed.observations import KEYED
 
-ToleranceOption: TypeAlias = DistanceOption | Mapping[str, Any]
+type ToleranceOption = DistanceOption | Mapping[str, Any]
 ACCUMULATING_REDUCERS = (total.name, concatenation.name, merkle_root.name, "vote_counts")
 """The built-in reducers whose result differs from the observations even if those are all equal."""
 

@@ -50,6 +50,7 @@ from hourglass.workflow.encoding.calls import Call, Contract
 from hourglass.workflow.encoding.scaled_integers import ScaledInteger, is_plain_integer
 from hourglass.workflow.encoding.topics import parse_bytes
 from hourglass.workflow.encoding.value_codecs import BOOL, INT, ValueType
+from hourglass.workflow.function_signatures import read_signature
 from hourglass.workflow.handler.context import Context, PhaseReference
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -434,7 +435,7 @@ def chain_event(
 def _check_where(where: Callable[..., bool], event: abi_signatures.EventSignature) -> None:
     count = len(event.arguments)
     try:
-        inspect.signature(where).bind(*range(count))
+        read_signature(where).bind(*range(count))
     except TypeError as error:
         raise TriggerError(f"`where` must accept the {count} arguments of {event.signature}.") from error
     if inspect.iscoroutinefunction(where):

@@ -4,7 +4,7 @@ import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
-from typing import Any, TypeVar, Unpack
+from typing import Any, Unpack
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.action_streams import (
@@ -38,8 +38,6 @@ from hourglass.workflow.schedules.terms import Overlap
 from hourglass.workflow.streams.alarms import Found
 from hourglass.workflow.streams.decimals import decimals_marker
 from hourglass.workflow.streams.observation_limits import encode_coordination
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -171,7 +169,7 @@ class Workflow(ContinuousPhases, BranchPhases):
         """
         return self._deterministic(PhaseType.IMMEDIATE, operator_set, threshold, timeout, metadata, common)
 
-    def coordination(
+    def coordination[T](
         self,
         *,
         operator_set: int | None = None,
@@ -280,7 +278,7 @@ class Workflow(ContinuousPhases, BranchPhases):
 
         return decorate
 
-    def combine(
+    def combine[T](
         self,
         name: str,
         *,
@@ -352,7 +350,7 @@ class Workflow(ContinuousPhases, BranchPhases):
             replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name]))
         )
 
-    def with_operator_sets(self, sets: Mapping[int, int], avs: Address | str | None = None) -> "Workflow":
+    def with_operator_sets(self, sets: Mapping[int, int], avs: Address | str | None = None) -> Workflow:
         """Return a copy of the workflow that uses different operator sets.
 
         Call this method after defining the last phase. The copy has the same name as the original. Registering the copy

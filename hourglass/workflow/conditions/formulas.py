@@ -34,20 +34,20 @@ class Formula:
     variable: Variable
     bounds: tuple[int, ...]
     """The lowest value of each interval but the first."""
-    branches: tuple["Formula", ...]
+    branches: tuple[Formula, ...]
     share: float
     """A rough measure of how often the formula holds, from 0 to 1, for heuristics."""
 
-    def __and__(self, other: "Formula") -> "Formula":
+    def __and__(self, other: Formula) -> Formula:
         return _choose(self, other, FALSE)
 
-    def __or__(self, other: "Formula") -> "Formula":
+    def __or__(self, other: Formula) -> Formula:
         return _choose(self, TRUE, other)
 
-    def __invert__(self) -> "Formula":
+    def __invert__(self) -> Formula:
         return _choose(self, FALSE, TRUE)
 
-    def implies(self, other: "Formula") -> bool:
+    def implies(self, other: Formula) -> bool:
         """Return True if `other` holds wherever this formula does."""
         return _choose(self, other, TRUE) is TRUE
 
@@ -70,7 +70,7 @@ class Formula:
             node = following
         return point
 
-    def walk(self) -> Iterator["Formula"]:
+    def walk(self) -> Iterator[Formula]:
         """Yield each choice in the formula once."""
         pending = [self]
         seen = {TRUE, FALSE}

@@ -101,7 +101,7 @@ class Outcomes:
         self._primaries = {step.fallback: PhaseIndex(index) for index, step in enumerate(steps)}
 
     @classmethod
-    def of_definition(cls, definition: WorkflowDefinition) -> "Outcomes":
+    def of_definition(cls, definition: WorkflowDefinition) -> Outcomes:
         """Return the outcomes of a valid definition, whose results may have any type."""
         return cls(
             [

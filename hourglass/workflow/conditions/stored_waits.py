@@ -143,5 +143,5 @@ def _decode_wait(metadata: bytes, dependencies: tuple[PhaseIndex, ...]) -> Store
         return StoredWait(
             WaitForm(form & ~PRECEDES_EFFECT), condition, window_s, bool(form & PRECEDES_EFFECT)
         )
-    except (struct.error, ValueError, TriggerError):
+    except struct.error, ValueError, TriggerError:
         return None  # Anyone can register any metadata.

@@ -310,7 +310,7 @@ class ResultDelivered(HasNoTruthValue):
         return ChainEvent(DELIVERIES, (DELIVERED_TOPIC, ANY_TOPIC, _phase_topic(self.phase_index), *where))
 
     @classmethod
-    def from_event(cls, event: ChainEvent) -> "ResultDelivered | None":
+    def from_event(cls, event: ChainEvent) -> ResultDelivered | None:
         """Return the delivery condition that an event filter represents, or None for an ordinary event filter."""
         numbers = [int.from_bytes(topic, "big") for topic in event.topics[2:]]
         phase = numbers[0] - PHASE_TOPIC_OFFSET if numbers else -1
@@ -337,7 +337,7 @@ class HasResult(HasNoTruthValue):
         return ChainEvent(DELIVERIES, (HAS_RESULT_TOPIC, ANY_TOPIC, _phase_topic(self.phase_index)))
 
     @classmethod
-    def from_event(cls, event: ChainEvent) -> "HasResult | None":
+    def from_event(cls, event: ChainEvent) -> HasResult | None:
         """Return the condition that an event filter represents, or None for any other filter."""
         index = int.from_bytes(event.topics[-1], "big") - PHASE_TOPIC_OFFSET
         condition = cls(PhaseIndex(index))
@@ -377,7 +377,7 @@ class DynamicCondition(HasNoTruthValue):
 class AllOf(HasNoTruthValue):
     """Every child condition holds."""
 
-    conditions: tuple["Condition", ...]
+    conditions: tuple[Condition, ...]
 
     def __post_init__(self) -> None:
         _require_children(self.conditions)
@@ -387,7 +387,7 @@ class AllOf(HasNoTruthValue):
 class AnyOf(HasNoTruthValue):
     """At least one child condition holds."""
 
-    conditions: tuple["Condition", ...]
+    conditions: tuple[Condition, ...]
 
     def __post_init__(self) -> None:
         _require_children(self.conditions)
@@ -397,7 +397,7 @@ class AnyOf(HasNoTruthValue):
 class Not(HasNoTruthValue):
     """The child condition does not hold."""
 
-    condition: "Condition"
+    condition: Condition
 
     def __post_init__(self) -> None:
         require_condition(self.condition)

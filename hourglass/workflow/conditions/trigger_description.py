@@ -95,7 +95,7 @@ def _condition_phrase(condition: Condition) -> str:
 def _format_date_suffix(timestamp: int) -> str:
     try:
         return f" ({datetime.fromtimestamp(timestamp, UTC):%Y-%m-%d %H:%M:%S} UTC)"
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return ""  # The timestamp is outside datetime's range, so omit the date.
 
 

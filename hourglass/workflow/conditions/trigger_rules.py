@@ -195,9 +195,8 @@ def _result_satisfies(condition: ResultCompare, result: bytes | None) -> bool:
 def _decode_value(data: bytes) -> int | None:
     if not data:
         return None
-    value: int
     (value,) = _decode_strictly(("int256",), data)
-    return value
+    return int(value)
 
 
 def _is_approved(condition: MultiSig, facts: ConditionFacts, data: bytes, recover: Recover) -> bool:

@@ -62,9 +62,9 @@ class AbiType:
     """The size of the value's head in bytes."""
     is_dynamic: bool = False
     """True if the head holds only an offset to the value."""
-    item: "AbiType | None" = None
+    item: AbiType | None = None
     """An array's item type, or None for any other type."""
-    parts: "tuple[AbiType, ...]" = ()
+    parts: tuple[AbiType, ...] = ()
     """The component types of a tuple."""
     max_unsigned: int = -1
     """The largest value of this type if it is an unsigned integer type, and -1 otherwise."""
@@ -133,7 +133,7 @@ class _BudgetedData(bytes):
     """The remaining read budget in bytes."""
 
     @classmethod
-    def with_budget(cls, data: bytes, left: int) -> "_BudgetedData":
+    def with_budget(cls, data: bytes, left: int) -> _BudgetedData:
         encoded = cls(data)
         encoded.remaining_bytes = left
         return encoded

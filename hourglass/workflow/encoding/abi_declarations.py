@@ -25,9 +25,9 @@ class Parameter:
     name: str = ""
     is_indexed: bool = False
     """True for an indexed event parameter, which is stored in a topic."""
-    components: "tuple[Parameter, ...]" = ()
+    components: tuple[Parameter, ...] = ()
     """A tuple's members."""
-    item: "Parameter | None" = None
+    item: Parameter | None = None
     """An array's item, or None for any other type."""
     length: int | None = None
     """The length of a fixed-size array, or None for any other type."""

@@ -124,7 +124,7 @@ class EventSignature:
     filters: tuple[Any, ...] = field(default=(), hash=False)
     """The values that the indexed parameters must have, in order. None matches any value."""
 
-    def __call__(self, /, *filters: Any, **named: Any) -> "EventSignature":
+    def __call__(self, /, *filters: Any, **named: Any) -> EventSignature:
         """Return this event with filters by position or name. Raises ValueError if they can never match."""
         filtered = replace(self, filters=self._merge_filters(filters, named))
         filtered.build_log_filter(())
@@ -171,7 +171,7 @@ class EventSignature:
     def build_log_filter(self, filters: Sequence[Any]) -> TopicFilter:
         """Build a topic filter as `build_topic_filter` does, but each value may be a list of alternatives."""
         unfiltered = EventSignature(self.declaration) if self.filters else self
-        values = map(with_both_readings, self.filterable, self._merge_filters(filters, {}))
+        values = map(with_both_readings, self.filterable, self._merge_filters(filters, {}), strict=False)
         return build_any_of_filter(unfiltered.build_topic_filter, list(values))
 
     def build_topic_filter(self, filters: Sequence[Any]) -> tuple[bytes | None, ...]:

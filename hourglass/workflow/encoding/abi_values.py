@@ -100,7 +100,9 @@ def decode_values(parameters: Sequence[Parameter], data: bytes) -> NamedValues:
 
 
 def _from_abi_tuple(parameters: Sequence[Parameter], values: Sequence[Any]) -> NamedValues:
-    return name_values(tuple(arg.name for arg in parameters), list(map(_from_abi, parameters, values)))
+    return name_values(
+        tuple(arg.name for arg in parameters), list(map(_from_abi, parameters, values, strict=False))
+    )
 
 
 def _from_abi(parameter: Parameter, value: Any) -> Any:
@@ -128,7 +130,7 @@ def to_abi_tuple(parameters: Sequence[Parameter], values: Any) -> Any:
         values = bind_arguments(parameters, (), values)
     if not isinstance(values, list | tuple) or len(values) != len(parameters):
         return values
-    return tuple(map(_to_abi, parameters, values))
+    return tuple(map(_to_abi, parameters, values, strict=False))
 
 
 def _to_abi(parameter: Parameter, value: Any) -> Any:

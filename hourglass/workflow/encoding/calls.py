@@ -62,7 +62,7 @@ class Call(Unread):
 
     def __init__(
         self,
-        to: "Contract | Address | bytes | str",
+        to: Contract | Address | bytes | str,
         data: bytes | str,
         *,
         chain_id: int | None = None,

@@ -6,14 +6,13 @@ the hash and the text of its base class, on which earlier programs rely.
 
 import re
 from dataclasses import fields, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.workflow.encoding.builtin_types import PassesAsBuiltin
 from hourglass.workflow.encoding.slips import FLAG_REMEDY, reject_slip
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, HasAddress
 
 HEX_DIGITS = re.compile(r"(?P<prefix>0[xX])?(?P<digits>[0-9a-fA-F]*)")
-Record = TypeVar("Record", bound=Any)
 
 
 def number_in(value: object) -> int | None:
@@ -211,7 +210,7 @@ class UndecodedBytes(ComparableBytes):
         return False
 
 
-def with_comparable_bytes(record: Record, **changes: Any) -> Record:
+def with_comparable_bytes[Record: Any](record: Record, **changes: Any) -> Record:
     """Copy a log, a transaction or a header for a handler. Nodes keep plain bytes, which compare faster."""
     for field in fields(record):
         if type(value := getattr(record, field.name)) is bytes:

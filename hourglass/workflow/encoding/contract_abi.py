@@ -38,7 +38,7 @@ class ContractAbi:
     """The parts that the ABI omits: the name of each missing base contract, "import" and "fallback"."""
 
     @classmethod
-    def of(cls, items: Iterable[Declaration | str], contract_name: str = "") -> "ContractAbi":
+    def of(cls, items: Iterable[Declaration | str], contract_name: str = "") -> ContractAbi:
         """Group declarations. Of two with one signature, the later wins. Raises ValueError if there are none."""
         abi = cls(contract_name)
         for item in items:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from hourglass.workflow.identifiers import Address
 
@@ -12,10 +12,8 @@ TopicFilter = tuple[bytes | tuple[bytes, ...] | None, ...]
 MAX_ALTERNATIVES = 100
 """The most contracts, or values of one topic, in a query. Endpoints have limits of their own, such as geth's 1,000."""
 
-B = TypeVar("B", bound=bytes)
 
-
-def alternatives(wanted: B | tuple[B, ...]) -> tuple[B, ...]:
+def alternatives[B: bytes](wanted: B | tuple[B, ...]) -> tuple[B, ...]:
     """Return the values that an emitter or a topic may have."""
     return wanted if isinstance(wanted, tuple) else (wanted,)
 
@@ -33,7 +31,7 @@ def is_choice(value: object) -> bool:
     return isinstance(value, list | tuple | set | frozenset)
 
 
-def encode_choice(values: Any, encode: Callable[[Any], B]) -> tuple[B, ...]:
+def encode_choice[B: bytes](values: Any, encode: Callable[[Any], B]) -> tuple[B, ...]:
     """Encode alternatives without duplicates. Raises ValueError if there are too many."""
     if len(values) > MAX_ALTERNATIVES:
         raise ValueError(

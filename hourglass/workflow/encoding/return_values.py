@@ -24,7 +24,7 @@ CHECKER_TYPES = ("bool", "bytes")
 class _Uses:
     """A handler's uses of flagged results. They count by function, because a loop may end before its last result."""
 
-    tested: dict[str, "FlaggedValues"] = field(default_factory=dict)
+    tested: dict[str, FlaggedValues] = field(default_factory=dict)
     examined: set[str] = field(default_factory=set)
 
 

@@ -10,7 +10,7 @@ from hourglass.workflow.encoding.slips import are_slips_checked
 
 
 def _checked(name: str, keeps_scale: bool = False) -> Callable[..., Any]:
-    def operate(self: "ScaledInteger", *others: object) -> Any:
+    def operate(self: ScaledInteger, *others: object) -> Any:
         if any(isinstance(other, Decimal | float) for other in others):
             raise TypeError(describe_mixing(self.phase))
         for other in others:
@@ -32,7 +32,7 @@ class ScaledInteger(int, metaclass=PassesAsBuiltin):
     phase: str
     decimals: int
 
-    def __new__(cls, value: int, phase: str = "", decimals: int = 0) -> "ScaledInteger":
+    def __new__(cls, value: int, phase: str = "", decimals: int = 0) -> ScaledInteger:
         """Wrap the certified integer of the phase with this name."""
         scaled = super().__new__(cls, value)
         scaled.phase = phase

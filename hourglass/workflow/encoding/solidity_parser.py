@@ -38,11 +38,11 @@ MAX_SEARCHED_BASES = 100_000
 class TypeName:
     """A type as it is written. It is resolved later, because Solidity allows a use before the declaration."""
 
-    base: "str | tuple[Variable, ...]"
+    base: str | tuple[Variable, ...]
     """A name such as `uint256` or `IMorpho.Market`, or a tuple's members."""
     lengths: tuple[str, ...] = ()
     """The text in each pair of square brackets."""
-    keys: "tuple[Variable, ...]" = ()
+    keys: tuple[Variable, ...] = ()
     """The keys of the mappings whose innermost value has this type."""
 
 

@@ -11,6 +11,7 @@ from typing import Annotated, Any, get_args, get_origin
 from hourglass.errors import DefinitionError
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.encoding.addresses import AuthorAddress
+from hourglass.workflow.function_signatures import read_signature
 from hourglass.workflow.identifiers import Address
 
 Uint8 = Annotated[int, "uint8"]
@@ -42,8 +43,8 @@ class Layout:
     kind: type
     """The Python class of decoded values."""
     abi: str
-    item: "Layout | None" = None
-    fields: "tuple[tuple[str, Layout], ...]" = ()
+    item: Layout | None = None
+    fields: tuple[tuple[str, Layout], ...] = ()
 
     @property
     def solidity(self) -> str:
@@ -61,7 +62,7 @@ class Layout:
         members = "".join(f"    {part.solidity} {_solidity_name(name)};\n" for name, part in self.fields)
         return f"struct {self.solidity} {{\n{members}}}"
 
-    def walk(self) -> Iterator["Layout"]:
+    def walk(self) -> Iterator[Layout]:
         """Yield all nested layouts, then this one."""
         for part in (self.item,) if self.item is not None else (part for _, part in self.fields):
             yield from part.walk()
@@ -162,7 +163,7 @@ def _struct(kind: Any, where: str, enclosing: tuple[type, ...]) -> Layout:
         raise DefinitionError(f"{where}: {name} must be frozen: write `@dataclass(frozen=True)`.")
     if not names:
         raise DefinitionError(f"{where}: {name} has no fields, but a Solidity struct needs at least one.")
-    if set(inspect.signature(kind).parameters) != set(names):
+    if set(read_signature(kind).parameters) != set(names):
         raise DefinitionError(
             f"{where}: {name}'s constructor must take exactly its fields: remove `init=False` and `InitVar`."
         )

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, fields, is_dataclass
 from functools import lru_cache
 from types import GenericAlias
-from typing import Annotated, Any, ClassVar, Generic, Protocol, TypeVar, cast, get_args, get_origin
+from typing import Annotated, Any, ClassVar, Protocol, cast, get_args, get_origin
 
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
@@ -26,8 +26,6 @@ WORD_BYTES = 32
 MAX_ITEMS = 1_024
 """The maximum number of items in a list value."""
 
-T = TypeVar("T")
-
 
 class Struct(Protocol):
     """An instance of a frozen dataclass."""
@@ -36,7 +34,7 @@ class Struct(Protocol):
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class ValueType(Generic[T]):
+class ValueType[T]:
     """The codec for one result type. `encode` raises HandlerError, and `decode` raises ValueError.
 
     Two codecs are equal if their type names, ABI types and struct declarations are equal. The Python classes are not
@@ -190,7 +188,7 @@ BYTES: ValueType[bytes] = ValueType(bytes, "raw", lambda value: value, lambda da
 # ── Lists ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _list_type(python_type: type[list[T]], abi: str, item_type: ValueType[T]) -> ValueType[list[T]]:
+def _list_type[T](python_type: type[list[T]], abi: str, item_type: ValueType[T]) -> ValueType[list[T]]:
     """Build the codec for a list type. Lists are ABI-encoded in the order that the handler returned."""
 
     def to_bytes(values: list[T]) -> bytes:
@@ -310,7 +308,7 @@ def encode_struct(value: Struct) -> bytes:
         raise ValueError(error.detail) from error
 
 
-def decode_struct(kind: type[T], data: bytes) -> T:
+def decode_struct[T](kind: type[T], data: bytes) -> T:
     """Decode a frozen dataclass like Solidity's `abi.decode(data, (Kind))`, but accept only the canonical encoding.
 
     Args:

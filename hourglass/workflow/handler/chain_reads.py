@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -152,9 +152,6 @@ class Transaction:
         object.__setattr__(self, "to", None if self.to is None else address_text(self.to))
 
 
-T = TypeVar("T")
-
-
 class ContractError(Exception):
     """A contract call reverted, used up its gas or returned unexpected data, or there is no contract at the address.
 
@@ -201,7 +198,7 @@ class ChainSource(Protocol):
         """Return the outcome of each call. The outcomes may end after any failure."""
         ...
 
-    async def at(self, block: BlockNumber) -> "ChainSource":
+    async def at(self, block: BlockNumber) -> ChainSource:
         """Return a source that reads a recent ancestor of this source's block."""
         ...
 
@@ -249,7 +246,7 @@ OpenChain = Callable[[int], Awaitable["ChainReader"]]
 def only_declared(declared: Collection[int], open_chain: OpenChain) -> OpenChain:
     """Restrict a function that opens chains to the chains that a workflow declares."""
 
-    async def open_declared(chain_id: int) -> "ChainReader":
+    async def open_declared(chain_id: int) -> ChainReader:
         if chain_id not in declared:
             raise ChainReadError(Reason.CHAIN_NOT_DECLARED)
         return await open_chain(chain_id)
@@ -257,7 +254,7 @@ def only_declared(declared: Collection[int], open_chain: OpenChain) -> OpenChain
     return open_declared
 
 
-async def open_no_chain(_chain_id: int) -> "ChainReader":
+async def open_no_chain(_chain_id: int) -> ChainReader:
     """Raise ChainReadError(CHAIN_NOT_DECLARED)."""
     raise ChainReadError(Reason.CHAIN_NOT_DECLARED)
 
@@ -284,7 +281,7 @@ class ChainReader:
     _forwarders: tuple[Consumer, ...] = field(default=(), repr=False)
     _omitted: list[str] = field(default_factory=list, repr=False, compare=False)
 
-    async def on(self, chain_id: int) -> "ChainReader":
+    async def on(self, chain_id: int) -> ChainReader:
         """Return a reader for one of the workflow's `chains`. All chains share the handler's read limits.
 
         A deterministic handler reads the last block of that chain whose timestamp is at most `ctx.chain.time`, and
@@ -318,9 +315,7 @@ class ChainReader:
         opened = await named._record_failure(self.open_chain(chain_id))
         return replace(named, block=opened.block, time=opened.time, source=opened.source)
 
-    async def ago(
-        self, duration: str | timedelta | None = None, *, blocks: int | None = None
-    ) -> "ChainReader":
+    async def ago(self, duration: str | timedelta | None = None, *, blocks: int | None = None) -> ChainReader:
         """Return a reader for an earlier block, at most 64 blocks or 12 minutes back. Pass exactly one argument.
 
         Args:
@@ -663,7 +658,7 @@ class ChainReader:
         end = self.block if last is None else min(self.block, BlockNumber(last))
         return end - first + 1, end
 
-    async def _record_failure(self, read: Awaitable[T]) -> T:
+    async def _record_failure[T](self, read: Awaitable[T]) -> T:
         try:
             return await read
         except ChainReadError as error:

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding.addresses import make_comparable
@@ -23,8 +23,6 @@ from hourglass.workflow.starting_event import (
     name_topics_of,
 )
 from hourglass.workflow.streams.decimals import unscale
-
-T = TypeVar("T")
 
 
 class NoResultError(LookupError):
@@ -47,7 +45,7 @@ class EarlyStop(Exception):
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
-class PhaseReference(Generic[T]):
+class PhaseReference[T]:
     """A typed reference to a phase, used to look up and decode its result.
 
     Attributes:
@@ -194,7 +192,7 @@ class Context(HttpAccess):
             raise ChainReadError(Reason.NO_CHAIN)
         return self.reader
 
-    def payload_as(self, kind: type[T]) -> T:
+    def payload_as[T](self, kind: type[T]) -> T:
         """Decode the payload as a frozen dataclass. A contract encodes it with `abi.encode(value)`.
 
         Args:
@@ -208,7 +206,7 @@ class Context(HttpAccess):
         """
         return decode_struct(kind, self.payload)
 
-    def result(self, phase: PhaseReference[T]) -> T:
+    def result[T](self, phase: PhaseReference[T]) -> T:
         """Return the certified result of an earlier phase.
 
         Args:
@@ -229,7 +227,7 @@ class Context(HttpAccess):
         value: T = make_comparable(phase.result_type.decode(raw))
         return value if phase.decimals is None else mark_scaled(value, phase.name, phase.decimals)
 
-    def has_result(self, phase: PhaseReference[T]) -> bool:
+    def has_result[T](self, phase: PhaseReference[T]) -> bool:
         """Check whether an earlier phase produced a result.
 
         Args:
@@ -250,7 +248,7 @@ class Context(HttpAccess):
         rebuild = partial(Context, _event_position=self._event_position)
         return rebuild, tuple(getattr(self, name) for name in self.__slots__ if name not in excluded)
 
-    def _raw_result(self, phase: PhaseReference[T] | str) -> bytes | None:
+    def _raw_result[T](self, phase: PhaseReference[T] | str) -> bytes | None:
         if isinstance(phase, str):
             raise TypeError(f"use the phase itself, not its name {phase!r}: it has the result's type")
         if phase.workflow != self.workflow_name and (started_by := self._upstream_result(phase)) is not None:
@@ -265,7 +263,7 @@ class Context(HttpAccess):
         result = self.results[phase.index]
         return None if result is not None and phase._is_placeholder(result) else result
 
-    def _upstream_result(self, phase: PhaseReference[T]) -> bytes | None:
+    def _upstream_result[T](self, phase: PhaseReference[T]) -> bytes | None:
         """Return the result of a phase in another workflow, provided that the result started this execution. Otherwise
         return None.
         """

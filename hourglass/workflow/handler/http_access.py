@@ -21,7 +21,7 @@ class HttpSession:
         self._channel = channel
         self._clients: dict[str, httpx.AsyncClient] = {}
 
-    def get_client(self, library: str) -> "httpx.AsyncClient":
+    def get_client(self, library: str) -> httpx.AsyncClient:
         """Return the client of "httpx" or "httpx2". Its cookies and default headers last until the handler returns."""
         if library not in self._clients:
             from hourglass.workflow.handler.http_client import client_type
@@ -37,7 +37,7 @@ class HttpAccess:
     http_session: HttpSession | None
 
     @property
-    def http(self) -> "httpx.AsyncClient":
+    def http(self) -> httpx.AsyncClient:
         """The handler's HTTP client, an `httpx.AsyncClient`. It can reach only the workflow's `hosts`.
 
         The operator's agent performs the requests. The client follows redirects and has a default timeout of 30 s. Open
@@ -51,7 +51,7 @@ class HttpAccess:
         return self._require_http_session().get_client("httpx")
 
     @property
-    def httpx2(self) -> "httpx2.AsyncClient":
+    def httpx2(self) -> httpx2.AsyncClient:
         """An `httpx2.AsyncClient` that works like `http`, for SDKs that require httpx2, such as Anthropic's.
 
         The client raises httpx2's exceptions, and shares no cookies or default headers with `http`.

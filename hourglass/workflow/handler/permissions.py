@@ -22,7 +22,7 @@ class Permissions:
     chains: tuple[int, ...] = ()
 
     @classmethod
-    def parse(cls, hosts: object, secrets: object) -> "Permissions":
+    def parse(cls, hosts: object, secrets: object) -> Permissions:
         """Validate and normalize the declarations. Raises DefinitionError."""
         return cls(parse_hosts(hosts, "declarations"), parse_secret_names(secrets, "declarations"))
 

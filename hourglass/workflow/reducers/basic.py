@@ -8,19 +8,18 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
 from functools import reduce
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.encoding.value_codecs import encode_by_runtime_type, fits_int256, sort_key
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
 
-T = TypeVar("T")
 THIRDS = 3
 ALL_BPS = 10_000
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Weighed[int](…)
-class Weighed(Generic[T]):
+class Weighed[T]:
     """One operator's observation, weighted by the operator's stake.
 
     Attributes:
@@ -61,7 +60,7 @@ def zero_tolerance(weakness: str) -> Tolerance:
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Reducer[int](…)
-class Reducer(Generic[T]):
+class Reducer[T]:
     """A named, deterministic function that combines observations into one value. Create one with `@reducer`.
 
     The function must depend only on the values and weights of the observations. It must not depend on their order, the
@@ -97,7 +96,7 @@ class Reducer(Generic[T]):
             raise DefinitionError("a reducer's name must not be empty.")
 
 
-def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
+def reducer[T](name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
     """Turn the decorated function into a custom `Reducer`.
 
     Args:
@@ -124,7 +123,7 @@ def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reduce
     return wrap
 
 
-def builtin_reducer(
+def builtin_reducer[T](
     name: str, tolerance: Tolerance
 ) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
     """Turn the decorated function into a built-in reducer. `tolerance` states how much Byzantine stake the reducer
@@ -133,7 +132,7 @@ def builtin_reducer(
     return lambda function: Reducer(name, function, tolerance=tolerance)
 
 
-def with_stake(observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
+def with_stake[T](observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
     """Filter out observations from operators without stake.
 
     Args:
@@ -208,7 +207,7 @@ def majority(observations: Sequence[Weighed[Any]]) -> Any:
     raise ValueError("no value has more than half of the observing stake")
 
 
-def _stake_by_value(observations: Sequence[Weighed[T]]) -> list[tuple[T, int]]:
+def _stake_by_value[T](observations: Sequence[Weighed[T]]) -> list[tuple[T, int]]:
     totals: dict[Hashable, tuple[T, int]] = {}
     for observation in with_stake(observations):
         key = sort_key(observation.value)

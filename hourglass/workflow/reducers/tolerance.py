@@ -69,7 +69,7 @@ class Distance:
 class Items:
     """The rule for two lists of the same length, which are compared position by position."""
 
-    rule: "Rule"
+    rule: Rule
 
     def __str__(self) -> str:
         return str(self.rule)
@@ -79,7 +79,7 @@ class Items:
 class Fields:
     """The rules for a struct's fields, in order."""
 
-    rules: "tuple[Rule, ...]"
+    rules: tuple[Rule, ...]
 
     def __str__(self) -> str:
         return f"({','.join(map(str, self.rules))})"
@@ -127,7 +127,7 @@ class ValueTolerance:
         """Yield the place, the rule and the number for each part that has a distance. Raises ValueError."""
         return _numbers(self.rule, self._decode(value), "the value")
 
-    def is_as_strict_as(self, other: "ValueTolerance") -> bool:
+    def is_as_strict_as(self, other: ValueTolerance) -> bool:
         """Return True if this tolerance accepts no result that the other rejects."""
         is_comparable = self.rule is Match.EXACT or self.abi_type == other.abi_type
         return is_comparable and _is_as_strict(self.rule, other.rule)
@@ -182,7 +182,7 @@ def _is_as_strict(rule: Rule, other: Rule) -> bool:
         case Items(new_rule), Items(old_rule):
             return _is_as_strict(new_rule, old_rule)
         case Fields(new_rules), Fields(old_rules):
-            return all(map(_is_as_strict, new_rules, old_rules))
+            return all(map(_is_as_strict, new_rules, old_rules, strict=False))
         case _:
             return rule == other
 

@@ -78,7 +78,7 @@ class Cron:
         return self.minutes, self.hours, self.days, self.months, self.weekdays, self.either_day
 
     @classmethod
-    def parse(cls, expression: str) -> "Cron":
+    def parse(cls, expression: str) -> Cron:
         """Parse a crontab(5) expression, with `L` for the last day of the month.
 
         Raises DefinitionError if the expression is invalid or uses any other extension.
@@ -237,7 +237,7 @@ class RecentSpending:
         """Return the wei spent on the day that contains the timestamp `now`."""
         return self.wei if self.day == now // DAY_S else 0
 
-    def with_day(self, day: int, wei: int) -> "RecentSpending":
+    def with_day(self, day: int, wei: int) -> RecentSpending:
         """Return the record with the total of its latest day, or of a later one."""
         if day == self.day:
             return RecentSpending(day, wei, self.day_before, self.wei_before)

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from types import NoneType, UnionType
-from typing import Any, TypeVar, Union, get_args, get_origin
+from typing import Any, Union, get_args, get_origin
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -22,7 +22,6 @@ from hourglass.workflow.encoding.value_codecs import ValueType, type_name
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
 from hourglass.workflow.limits import MAX_ACTION_BYTES, MAX_RESULT_BYTES
 
-T = TypeVar("T")
 ACTION_HEADER = struct.Struct(">20sQ32sI")
 CHAIN_ID = struct.Struct(">Q")
 CALL_HEADER = struct.Struct(">20sH")
@@ -235,7 +234,7 @@ def _encode_one(value: object) -> bytes:
     return encode_calls(value)
 
 
-class _CallsType(ValueType[T]):
+class _CallsType[T](ValueType[T]):
     """A codec whose values have several Python types, which `to_bytes` checks."""
 
     __slots__ = ()

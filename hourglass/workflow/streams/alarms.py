@@ -6,7 +6,6 @@ the value.
 
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.encoding.value_codecs import ValueType
@@ -14,7 +13,6 @@ from hourglass.workflow.identifiers import WORD_BYTES, ChainTime
 from hourglass.workflow.limits import ALARM_ABI, IDLE_ABI
 from hourglass.workflow.streams.latest import StreamValue
 
-T = TypeVar("T")
 EMPTY_LIST = abi.encode(["uint256[]"], [[]])
 
 ALARM_LIFETIME_S = 120
@@ -35,7 +33,7 @@ UNTIL_FEATURE = "until"
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Found[int](…)
-class Found(Generic[T]):
+class Found[T]:
     """The result of a stream with `until=True`. It is true if the stream ended at an alarm.
 
     Example:
@@ -105,7 +103,7 @@ def decode_found(data: bytes) -> Found[bytes]:
     return Found(signed.value, signed.time, signed.count)
 
 
-def empty_encoding(codec: ValueType[T]) -> bytes | None:
+def empty_encoding[T](codec: ValueType[T]) -> bytes | None:
     """Return the encoding of a type's empty value, or None if it has none, like a dataclass."""
     if codec.layout is not None and codec.layout.fields:
         return None
@@ -116,7 +114,7 @@ def empty_encoding(codec: ValueType[T]) -> bytes | None:
     return None
 
 
-def found_codec(inner: ValueType[T]) -> ValueType[Found[T]]:
+def found_codec[T](inner: ValueType[T]) -> ValueType[Found[T]]:
     """Return the codec for the result of a stream with `until` whose values use the codec `inner`."""
 
     def to_bytes(alarm: Found[T]) -> bytes:

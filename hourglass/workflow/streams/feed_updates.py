@@ -73,7 +73,7 @@ class UpdateRule:
     """The hash prefixes of the keys to update in a keyed feed. Empty for a stream of single values."""
     distance: int | Decimal = 0
     """The minimum absolute change, which a move must reach as well. Compiling the phase scales a Decimal to an int."""
-    tiers: "tuple[UpdateRule, ...]" = ()
+    tiers: tuple[UpdateRule, ...] = ()
     """The rules of a list, each with its own keys. See `combine_rules`."""
     key_names: Mapping[bytes, str] = field(default_factory=dict, compare=False, repr=False)
     """The author's name for each prefix, for error messages. A definition does not store the names."""
@@ -81,7 +81,7 @@ class UpdateRule:
     """The argument `keys`, for the warning about a mapping."""
 
     @property
-    def parts(self) -> "tuple[UpdateRule, ...]":
+    def parts(self) -> tuple[UpdateRule, ...]:
         """The rules that the author wrote."""
         return self.tiers or (self,)
 
@@ -90,7 +90,7 @@ class UpdateRule:
         """The distinct heartbeats. While prices are steady, keys with the same heartbeat share their transactions."""
         return frozenset(part.heartbeat_s for part in self.parts)
 
-    def for_key(self, id: bytes) -> "UpdateRule":
+    def for_key(self, id: bytes) -> UpdateRule:
         """Return the rule that applies to this key."""
         return next((tier for tier in self.tiers if _key_prefix(id) in tier.keys), self)
 

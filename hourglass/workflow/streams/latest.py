@@ -7,7 +7,7 @@ relayer.
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.encoding.value_codecs import ValueType
@@ -20,7 +20,6 @@ from hourglass.workflow.limits import (
     TIME_BYTES,
 )
 
-T = TypeVar("T")
 LATEST_ABI = ("uint32", "uint32", "uint64", "bytes")
 """The ABI types of a stream's result: tick count, certified count, timestamp of the latest value, and that value."""
 
@@ -61,7 +60,7 @@ class StreamFormat(IntEnum):
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Latest[int](…)
-class Latest(Generic[T]):
+class Latest[T]:
     """The result of a stream (a CONTINUOUS phase with `keep="latest"`): its last value and tick counts.
 
     Raises:
@@ -113,7 +112,7 @@ class StreamValue:
         return bytes([self.format]) + time + count + self.definition_hash + self.value
 
     @classmethod
-    def decode(cls, data: bytes, expected: StreamFormat | None = None, max_bytes: int = 0) -> "StreamValue":
+    def decode(cls, data: bytes, expected: StreamFormat | None = None, max_bytes: int = 0) -> StreamValue:
         """Decode a stream value. Raises ValueError if it is malformed, too large or not in the expected format.
 
         `max_bytes` is the limit of the value's phase. By default, the limit is the highest that the format can have.
@@ -149,7 +148,7 @@ def decode_stream_result(data: bytes) -> Latest[bytes]:
     return Latest(ticks, count, ChainTime(time), value if count else None)
 
 
-def stream_result_codec(inner: ValueType[T]) -> ValueType[Latest[T]]:
+def stream_result_codec[T](inner: ValueType[T]) -> ValueType[Latest[T]]:
     """Return the codec for the result of a stream whose values use the codec `inner`."""
 
     def to_bytes(latest: Latest[T]) -> bytes:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from types import MappingProxyType
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.workflow.definition import STREAM_PREFIX, PhaseDefinition, is_stream_metadata
 from hourglass.workflow.encoding import abi
@@ -46,7 +46,6 @@ from hourglass.workflow.streams.update_rule_markers import (
     split_rule,
 )
 
-T = TypeVar("T")
 SERIES_ABI = ("uint32", "uint32", "bool", "uint256", "bytes[]")
 """The ABI types of an encoded series.
 
@@ -83,7 +82,7 @@ BACKOFF_FEATURE = "call_backoff"
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
-class Series(Generic[T]):
+class Series[T]:
     """The result of a CONTINUOUS phase: the values of its certified ticks.
 
     Iterating over a series yields `(tick, value)` pairs in tick order.
@@ -150,7 +149,7 @@ def decode_series(data: bytes) -> Series[bytes]:
     return Series(ticks, dict(zip(present, values, strict=True)), stopped)
 
 
-def series_codec(inner: ValueType[T]) -> ValueType[Series[T]]:
+def series_codec[T](inner: ValueType[T]) -> ValueType[Series[T]]:
     """Return the codec for a series whose values use the codec `inner`."""
 
     def to_bytes(series: Series[T]) -> bytes:
@@ -184,7 +183,7 @@ class TickValue:
         return bytes([self.stop]) + self.value
 
     @classmethod
-    def decode(cls, data: bytes) -> "TickValue":
+    def decode(cls, data: bytes) -> TickValue:
         """Decode a tick value. Raises ValueError if the first byte is not 0 or 1."""
         if not data or data[0] > 1:
             raise ValueError("a tick's value must begin with a stop flag byte of 0 or 1")
@@ -200,7 +199,7 @@ def has_stop_majority(observations: Iterable[tuple[bytes, StakeWeight]]) -> bool
     return sum(weight if raw.startswith(vote) else -weight for raw, weight in observations) > 0
 
 
-def decode_observations(
+def decode_observations[T](
     observations: Iterable[tuple[bytes, StakeWeight]], phase_type: PhaseType, value_type: ValueType[T]
 ) -> list[Weighed[T]]:
     """Decode raw observations for a reducer, dropping any that are not valid values of `value_type`.
@@ -447,7 +446,7 @@ class TickSchedule:
             return MAX_ACTION_BYTES if self.sends_calls else self.format.max_value_bytes
         return min(max_series_value_bytes(self.tick_count), MAX_OBSERVATION_BYTES - 1)
 
-    def decode_certified_value(self, data: bytes) -> "CertifiedValue":
+    def decode_certified_value(self, data: bytes) -> CertifiedValue:
         """Decode a tick's signed value. Raises ValueError if it is malformed or too large for this schedule."""
         if self.keeps_latest:
             streamed = StreamValue.decode(data, self.format, self.max_value_bytes)

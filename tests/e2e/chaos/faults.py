@@ -6,7 +6,6 @@ import resource
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import TypeVar
 
 from e2e.chaos.plan import DEPTHS, Fault, FaultKind
 from e2e.chaos.stage import Kept, Stage, Wired, port_of
@@ -26,7 +25,6 @@ FEE_RISE = 10
 LOWEST_FEE_WEI = 10**9
 """An idle chain costs nearly nothing, and ten times of that would be nothing, too."""
 
-T = TypeVar("T")
 Tell = Callable[[Fault, str], None]
 """Told whom it strikes, and what is special about it, as it happens."""
 
@@ -59,11 +57,11 @@ async def strike(stage: Stage, fault: Fault, admin: NatsBus, tell: Tell) -> None
             await _fill_disk(_free(stage.disks, fault, _process), fault, tell)
 
 
-def _one_of(things: Sequence[T], fault: Fault) -> T:
+def _one_of[T](things: Sequence[T], fault: Fault) -> T:
     return things[fault.target % len(things)]
 
 
-def _free(things: Sequence[T], fault: Fault, turn: Callable[[T], asyncio.Lock]) -> T:
+def _free[T](things: Sequence[T], fault: Fault, turn: Callable[[T], asyncio.Lock]) -> T:
     """The drawn one, or the next to which nothing like it is being done."""
     first = fault.target % len(things)
     order = [*things[first:], *things[:first]]

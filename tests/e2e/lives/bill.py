@@ -34,7 +34,7 @@ class Bill:
     first_block: int
 
     @classmethod
-    async def open(cls, world: World) -> "Bill":
+    async def open(cls, world: World) -> Bill:
         return cls(world, int(await world.chain.request("eth_blockNumber"), 16))
 
     async def read_receipts(self) -> list[Receipt]:

@@ -131,14 +131,14 @@ class World:
         assert finished.returncode == 0, finished.stdout + finished.stderr
         return finished.stdout
 
-    async def create(self, name: str, template: str) -> "Project":
+    async def create(self, name: str, template: str) -> Project:
         """Create a project, which can name the contracts of TARGETS."""
         await self.do(f"new {name} --template {template}")
         project = Project(self, self.folder / name)
         await asyncio.to_thread(add_targets, project.folder)
         return project
 
-    async def close(self, *projects: "Project") -> None:
+    async def close(self, *projects: Project) -> None:
         """Close the services, and collect all their money."""
         self.streams = 0
 
@@ -201,7 +201,7 @@ class Project:
         addresses = json.loads((self.folder / "addresses.json").read_text("utf-8"))
         return addresses[str(self.world.chain.chain_id)][name]
 
-    def target(self, name: str) -> "Target":
+    def target(self, name: str) -> Target:
         return Target(self.world, self.address(name))
 
     async def launch(self) -> None:

@@ -39,7 +39,7 @@ class Attacker:
     name: str
     service: Service
     account: Account
-    attack: Callable[["Attacker"], Awaitable[None]]
+    attack: Callable[[Attacker], Awaitable[None]]
     tries: int = 0
     refused: int = 0
     draw: random.Random = field(default_factory=lambda: random.Random(7))

@@ -100,12 +100,12 @@ async def test_agents_of_one_operator_for_two_avss_do_not_count_each_other(
         else:
             url = (await stack.enter_async_context(NatsServer.start(tmp_path))).url
             configs = 4 * [BusConfig(url=url, publish_timeout_s=TIMEOUT_S)]
-        configs[2:] = map(resolve, configs[2:], sets)
+        configs[2:] = map(resolve, configs[2:], sets, strict=False)
         sending, reading, *buses = [
             await stack.enter_async_context(NatsBus.connect(config)) for config in configs
         ]
         await sending.ensure_streams(STREAMS)
-        agents, queues = list(map(Agent, buses, sets)), []
+        agents, queues = list(map(Agent, buses, sets, strict=False)), []
         for agent in agents:
             assert await agent.count() == 0
             queues.append(await stack.enter_async_context(agent.running()))

@@ -34,7 +34,7 @@ class Connection(Bus, StreamReader, Protocol):
 class Server:
     """A bus under test."""
 
-    connect: Callable[[], Awaitable["Connection"]]
+    connect: Callable[[], Awaitable[Connection]]
     down: Callable[[], Awaitable[None]]
     up: Callable[[bool], Awaitable[None]]
     """With its store, or with an empty one if told to forget."""

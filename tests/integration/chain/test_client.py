@@ -80,7 +80,7 @@ async def endpoint(answer: Answer, requests_per_connection: int = 1_000) -> Asyn
                 writer.write(await answer(json.loads(await reader.readexactly(length))))
                 await writer.drain()
             await reader.readuntil(b"\r\n\r\n")
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
         finally:
             writer.close()

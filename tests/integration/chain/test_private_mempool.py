@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -30,7 +30,6 @@ from hourglass.operations.safe.sender import SafeSender
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
-T = TypeVar("T")
 TARGET = Address(b"\x77" * 20)
 FIRST, SECOND = (CallContract(TARGET, data) for data in (b"first", b"second"))
 SEND = "eth_sendRawTransaction"
@@ -49,7 +48,7 @@ class Setup:
         sender.nonces.poll_interval_s, sender.nonces.settle_s = 0.02, 0.1
         return sender
 
-    async def mined(self, sending: Awaitable[T]) -> T:
+    async def mined[T](self, sending: Awaitable[T]) -> T:
         task = asyncio.ensure_future(sending)
 
         async def build_unless_done() -> bool:

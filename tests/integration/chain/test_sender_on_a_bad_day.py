@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import TypeVar
 
 import pytest
 from support.chain.backends import build_submission
@@ -31,9 +30,6 @@ from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 FEE_BUMP_S, LOOK_S, SETTLE_S = 0.1, 0.02, 0.1
 GWEI = 10**9
-
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +87,7 @@ async def bad_day(shared_chain: SharedChain) -> AsyncIterator[Day]:
             yield Day(anvil, chain, sender, event.workflow_id)
 
 
-async def mined(day: Day, sending: Awaitable[T]) -> T:
+async def mined[T](day: Day, sending: Awaitable[T]) -> T:
     """Mine until it is done."""
     return await mine_until_done(day.anvil, sending)
 

@@ -255,7 +255,7 @@ class EarlierRelease:
     folder: Path
 
     @classmethod
-    def unpack(cls, folder: Path) -> "EarlierRelease":
+    def unpack(cls, folder: Path) -> EarlierRelease:
         folder.mkdir()
         return cls(unpack_release(RELEASE, folder))
 

@@ -81,7 +81,7 @@ class Oracle:
     is_keyed: bool
 
     @classmethod
-    async def launch(cls, drill: Drill, chain: EvmChain, handler: Any) -> "Oracle":
+    async def launch(cls, drill: Drill, chain: EvmChain, handler: Any) -> Oracle:
         launch, folder = drill.launch, drill.launch.file.parent
         slot, view, table = await drill.start(build_workflow(handler, tolerance="1%"))
         options = ["price", "--key", str(folder / "owner.key"), "--network", str(folder / "network.yaml")]

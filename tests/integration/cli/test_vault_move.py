@@ -59,7 +59,7 @@ class Switch:
     new: Address
 
     @classmethod
-    async def deploy(cls, author: Author, recounts_release: str | None = None) -> "Switch":
+    async def deploy(cls, author: Author, recounts_release: str | None = None) -> Switch:
         async with connect(author) as payer:
             chain, owners = payer.chain, [payer.address]
             machine, (verifier,) = chain.state_machine, await chain.read("verifier")

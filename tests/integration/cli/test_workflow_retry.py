@@ -346,7 +346,7 @@ class Service:
     policy: Address
 
     @classmethod
-    async def deploy(cls, author: Author, first: WorkflowDefinition, release: str | None = None) -> "Service":
+    async def deploy(cls, author: Author, first: WorkflowDefinition, release: str | None = None) -> Service:
         insurer, admin = author.insurer, author.insurer.world.admin
         me, avs = str(admin.address), str(insurer.world.avs)
         await author.anvil.request("anvil_setCode", str(DESK), "0x5f546001015f55")

@@ -24,12 +24,12 @@ async def runs(client: Client, count: int) -> list[Execution]:
     return [await client.execute(oracle, b"%d" % number) for number in range(count)]
 
 
-async def take(results: AsyncGenerator[Result[int], None], count: int) -> list[Result[int]]:
+async def take(results: AsyncGenerator[Result[int]], count: int) -> list[Result[int]]:
     async with asyncio.timeout(HANG_TIMEOUT_S):
         return [await anext(results) for _ in range(count)]
 
 
-async def says_nothing(world: ChainUnderTest, results: AsyncGenerator[Result[int], None]) -> bool:
+async def says_nothing(world: ChainUnderTest, results: AsyncGenerator[Result[int]]) -> bool:
     """Return True if the reader gets past a new block without yielding a result."""
     await world.mine()
     head = (await world.chain.head()).number

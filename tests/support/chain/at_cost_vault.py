@@ -22,7 +22,7 @@ class AtCost:
     vault: AtCostVault
 
     @classmethod
-    async def install(cls, world: ChainUnderTest, release: str | None = None) -> "AtCost":
+    async def install(cls, world: ChainUnderTest, release: str | None = None) -> AtCost:
         chain, sender = evm(world), TransactionSender(world.chain, world.admin)
 
         async def deploy(name: str, *arguments: Address) -> Address:

@@ -91,14 +91,14 @@ class Verifier:
     address: Address
 
     @classmethod
-    async def deploy(cls, anvil: Anvil, curve: CurveType, name: str, argument: Any) -> "Verifier":
+    async def deploy(cls, anvil: Anvil, curve: CurveType, name: str, argument: Any) -> Verifier:
         script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
         address = script.deploy(name, argument)
         await script.run()
         return cls(anvil, curve, load_contract(name), address)
 
     @classmethod
-    async def deploy_own(cls, anvil: Anvil, curve: CurveType, source: Address = ZERO_ADDRESS) -> "Verifier":
+    async def deploy_own(cls, anvil: Anvil, curve: CurveType, source: Address = ZERO_ADDRESS) -> Verifier:
         """Deploy an own verifier of a destination chain. `source` is the address that ECDSA signatures cover."""
         origin = LOCAL_AVS, anvil.accounts[0].address, anvil.chain_id + 1, ZERO_ADDRESS, ZERO_ADDRESS, source
         return await cls.deploy(anvil, curve, OWN_VERIFIERS[curve], origin)

@@ -58,7 +58,7 @@ class RealSafe:
     @classmethod
     async def deploy(
         cls, chain: DevelopmentChain, owners: tuple[Account, ...] | None = None, wei: int = 10**19
-    ) -> "RealSafe":
+    ) -> RealSafe:
         """Deploy a Safe. With the `owners` of a Safe on another chain, it gets the same address."""
         owners = owners or new_owners()
         if await chain.request("eth_getCode", str(SAFE_FACTORY), "latest") == "0x":

@@ -31,7 +31,7 @@ class SharedChain:
 
     @classmethod
     @contextmanager
-    def open(cls, genesis_timestamp: int | None = None) -> Iterator["SharedChain"]:
+    def open(cls, genesis_timestamp: int | None = None) -> Iterator[SharedChain]:
         """Yield a shared chain. Anvil starts on first use, and stops when the context ends.
 
         Each test starts at the real time, or just after the deployment if `genesis_timestamp` is still in the future.

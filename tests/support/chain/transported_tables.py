@@ -47,7 +47,7 @@ class Transported:
     machine: Address
 
     @classmethod
-    async def deploy(cls, anvil: Anvil, aggregators: Sequence[Address] = ()) -> "Transported":
+    async def deploy(cls, anvil: Anvil, aggregators: Sequence[Address] = ()) -> Transported:
         """Deploy all contracts, with anvil's first account as the admin."""
         admin = anvil.accounts[0]
         script = await DeploymentScript.for_account(anvil, admin)

@@ -68,7 +68,7 @@ QUORUM = (2, 3, 4)
 class Node:
     """An aggregator. Its store and its list of transactions outlive a restart."""
 
-    scene: "Scene"
+    scene: Scene
     account: Account
     chain: Chain
     store: RecordStore = field(default_factory=MemoryStore)
@@ -125,7 +125,7 @@ class Scene:
     world: ChainUnderTest
     vault: VaultReader
     group: asyncio.TaskGroup
-    wait_for_jobs: Callable[["Scene"], Awaitable[object]]
+    wait_for_jobs: Callable[[Scene], Awaitable[object]]
     timing: TimingConfig
     nodes: list[Node] = field(default_factory=list)
 

@@ -145,7 +145,7 @@ class Reader:
     folder: Path
     stack: AsyncExitStack
     has_safe: bool = False
-    start_chains: Callable[["Reader"], Awaitable[None]] | None = None
+    start_chains: Callable[[Reader], Awaitable[None]] | None = None
     """Replaces `avs rehearse`: starts other development chains, and fills `folder` as that command does."""
     has_destination: bool = False
     """Follow the variant with a second chain."""

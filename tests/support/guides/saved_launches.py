@@ -30,7 +30,7 @@ class Snapshot:
     next_base_fee: str
 
     @classmethod
-    async def take(cls, chain: Anvil) -> "Snapshot":
+    async def take(cls, chain: Anvil) -> Snapshot:
         fees = await chain.request("eth_feeHistory", "0x1", "latest", [])
         return cls(await chain.request("evm_snapshot"), await read_head(chain), fees["baseFeePerGas"][-1])
 
@@ -59,7 +59,7 @@ class SavedFolder:
     """Each entry's mode, and a file's contents or a link's target."""
 
     @classmethod
-    def read(cls, folder: Path) -> "SavedFolder":
+    def read(cls, folder: Path) -> SavedFolder:
         def contents(path: Path) -> bytes | Path | None:
             return path.readlink() if path.is_symlink() else None if path.is_dir() else path.read_bytes()
 
@@ -98,7 +98,7 @@ class SavedLaunches:
 
     @classmethod
     @contextmanager
-    def open(cls) -> Iterator["SavedLaunches"]:
+    def open(cls) -> Iterator[SavedLaunches]:
         """Yield an empty collection, and stop its anvils when the context ends."""
         with asyncio.Runner() as runner:
             loop = runner.get_loop()
@@ -145,7 +145,7 @@ class SavedLaunches:
             else:
                 saved.files.write(folder)
                 # A revert at the end of the previous test would leave a gap, which distorts the mean block time.
-                await asyncio.gather(*map(Snapshot.restore, saved.snapshots, chains))
+                await asyncio.gather(*map(Snapshot.restore, saved.snapshots, chains, strict=False))
             yield Launch(_copy(saved.rehearsal, chains), folder / "avs.yaml")
             saved.mined_blocks += await saved.snapshots[0].count_later_blocks(chains[0])
             saved.is_reusable = saved.mined_blocks < MAX_MINED_BLOCKS

@@ -187,7 +187,7 @@ def _children(pid: int) -> list[int]:
     return []
 
 
-def _wait_for_init(process: "subprocess.Popen[bytes]", nspawn_pid: int) -> int | None:
+def _wait_for_init(process: subprocess.Popen[bytes], nspawn_pid: int) -> int | None:
     """Return the machine's process 1 once systemd accepts commands, or None if nspawn exits."""
 
     def find_init() -> int | None:

@@ -117,7 +117,7 @@ class Project:
     @classmethod
     def create(
         cls, folder: Path, context: dict[str, Any], light_keystores: bool = True, **workflow: Any
-    ) -> "Project":
+    ) -> Project:
         """Write the template and keystores as `devkit avs create` does, with these `workflow` settings.
 
         Light keystores hold DevKit's keys, but are fast to decrypt.

@@ -35,7 +35,7 @@ class ScriptProject:
     root: Path
 
     @classmethod
-    def create(cls, root: Path) -> "ScriptProject":
+    def create(cls, root: Path) -> ScriptProject:
         """Write the project into a folder."""
         shutil.copytree(EXAMPLE / "contracts", root, dirs_exist_ok=True)
         (root / "foundry.toml").write_text(SETTINGS, "utf-8")

@@ -15,7 +15,7 @@ from eth_account import Account as EthAccount
 from eth_hash.auto import keccak
 
 from hourglass.certificate.ecdsa import address_of, sign_digest
-from hourglass.certificate.secp256k1 import public_key_of
+from hourglass.common.secp256k1 import public_key_of
 from hourglass.workflow.identifiers import Digest
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]

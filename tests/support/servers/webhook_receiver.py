@@ -38,7 +38,7 @@ class Pager:
             self._changed.notify_all()
         return web.Response(status=status)
 
-    async def until(self, holds: Callable[["Pager"], bool], timeout_s: float = TIMEOUT_S) -> None:
+    async def until(self, holds: Callable[[Pager], bool], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until the condition holds. Raises TimeoutError."""
         async with asyncio.timeout(timeout_s), self._changed:
             await self._changed.wait_for(lambda: holds(self))

@@ -73,7 +73,7 @@ class Scene:
     """Fields of the phase's view."""
 
     @property
-    def signing(self) -> "Scene":
+    def signing(self) -> Scene:
         return self
 
     async def read_snapshot(self, _slot: object, request: ReportRequest) -> object:

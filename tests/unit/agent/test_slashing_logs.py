@@ -27,7 +27,7 @@ class Endpoint:
     queries: int = 0
     chain_id: int = 1
 
-    def isolated(self) -> "Endpoint":
+    def isolated(self) -> Endpoint:
         return self
 
     async def block(self, number: int) -> Any:

@@ -56,7 +56,7 @@ class Stake:
             SetWatch(MANAGER_AT, KEY, OPERATOR, self.notices),
         )
 
-    def require_two_of(self, stakes: list["Stake"]) -> None:
+    def require_two_of(self, stakes: list[Stake]) -> None:
         """Read through a pool of the stakes' nodes, with a quorum of two."""
         for stake in stakes:
             stake.node.methods["eth_chainId"] = lambda: "0x1"

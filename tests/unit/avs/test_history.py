@@ -43,12 +43,12 @@ class Base:
         words = tuple(topic.rjust(32, b"\0") for topic in topics)
         self.logs.append(ChainLog(BlockNumber(block or self.number), TIMELOCK, words, data))
 
-    def launch(self) -> "Base":
+    def launch(self) -> Base:
         self.emit(ROLE_GRANTED, self.admin_role, TIMELOCK)
         self.emit(ROLE_GRANTED, PROPOSER, OWNER)
         return self
 
-    def isolated(self) -> "Base":
+    def isolated(self) -> Base:
         return self
 
     async def head(self) -> Block:

@@ -288,7 +288,7 @@ def test_folding_what_is_delivered_gives_the_canonical_chains_events(changes: li
 def test_arbitrary_head_notifications_do_not_change_delivered_events(
     changes: list[tuple[str, int]], announced: list[tuple[int, float]]
 ) -> None:
-    async def announce() -> AsyncGenerator[BlockNumber, None]:
+    async def announce() -> AsyncGenerator[BlockNumber]:
         for number, pause_s in announced:
             await asyncio.sleep(pause_s)
             yield BlockNumber(number)

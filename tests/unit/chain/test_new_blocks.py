@@ -47,7 +47,7 @@ class Chain:
     async def events_in_block(self, block: Block) -> tuple[()]:
         return ()
 
-    async def announce(self) -> AsyncGenerator[BlockNumber, None]:
+    async def announce(self) -> AsyncGenerator[BlockNumber]:
         self.subscribed += 1
         while True:
             now = asyncio.get_running_loop().time()
@@ -184,7 +184,7 @@ def test_an_older_receipt_does_not_hide_a_newer_one() -> None:
 
 def test_a_stalled_subscription_may_take_long_to_close() -> None:
     class SlowToClose(Chain):
-        async def announce(self) -> AsyncGenerator[BlockNumber, None]:
+        async def announce(self) -> AsyncGenerator[BlockNumber]:
             self.subscribed += 1
             try:
                 yield BlockNumber(0)

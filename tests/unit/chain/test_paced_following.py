@@ -134,7 +134,7 @@ def test_receipts_from_every_block_of_a_fast_chain_are_read_together() -> None:
 def test_a_subscription_that_trails_a_fast_chain_by_a_block_is_kept() -> None:
     chain, subscribed_at = PacedChain(0.25, round_trip_s=0.02), []
 
-    async def announce() -> AsyncGenerator[BlockNumber, None]:
+    async def announce() -> AsyncGenerator[BlockNumber]:
         subscribed_at.append(loop_time())
         for number in count(chain.head_number):
             await asyncio.sleep(chain.block_available_at(number) + 0.3 - loop_time())
@@ -153,7 +153,7 @@ def test_a_subscription_that_trails_a_fast_chain_by_a_block_is_kept() -> None:
 def test_announced_blocks_of_a_fast_chain_are_read_together() -> None:
     chain = PacedChain(0.2)
 
-    async def announce() -> AsyncGenerator[BlockNumber, None]:
+    async def announce() -> AsyncGenerator[BlockNumber]:
         while True:
             await asyncio.sleep(0.2)
             yield BlockNumber(chain.head_number)

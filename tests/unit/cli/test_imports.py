@@ -41,7 +41,9 @@ OF_ATTEMPTS = frozenset(
     }
 )
 """For commands that explain phase attempts: a list of executions needs none of it."""
-OF_TRANSACTIONS = frozenset({"btclib_secp256k1", "hourglass.chain.calls", "hourglass.chain.transactions.plan"})
+OF_TRANSACTIONS = frozenset(
+    {"btclib_secp256k1", "hourglass.chain.calls", "hourglass.chain.transactions.plan"}
+)
 """For commands that send some."""
 OF_OPTIONAL_FEATURES = frozenset(
     {

@@ -37,7 +37,7 @@ class Server:
         self.disconnected.set()
 
     @asynccontextmanager
-    async def running(self, tls: ssl.SSLContext | None = None) -> AsyncIterator["Server"]:
+    async def running(self, tls: ssl.SSLContext | None = None) -> AsyncIterator[Server]:
         async with (
             await asyncio.start_server(self.handle, "127.0.0.1", 0, ssl=tls) as listener,
             asyncio.timeout(TIMEOUT_S),

@@ -145,7 +145,7 @@ def test_invalid_reducer_phase_or_type_is_rejected_with_a_message() -> None:
     with pytest.raises(DefinitionError, match="phases or their names"):
         compiled(after=[3])
 
-    async def unresolved(ctx: Context) -> "Nowhere":  # type: ignore[name-defined]  # noqa: F821
+    async def unresolved(ctx: Context) -> Nowhere:  # type: ignore[name-defined]  # noqa: F821
         return 1
 
     with pytest.raises(DefinitionError, match="Nowhere"):

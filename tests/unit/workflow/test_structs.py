@@ -59,7 +59,7 @@ class Report:
 
 @dataclass(frozen=True)
 class Tree:
-    children: list["Tree"]
+    children: list[Tree]
 
 
 ALICE = Address(b"\xa1" * 20)

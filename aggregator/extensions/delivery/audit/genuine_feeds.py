@@ -33,7 +33,7 @@ class RuntimeTemplate:
     immutables: tuple[tuple[int, ...], ...]
 
     @classmethod
-    def from_creation_code(cls, creation_code: bytes) -> "RuntimeTemplate":
+    def from_creation_code(cls, creation_code: bytes) -> RuntimeTemplate:
         """Split the creation code of a contract that creates no other. An unknown layout matches no deployment."""
         start = runtime_start.start() if (runtime_start := RUNTIME_START.search(creation_code)) else 0
         writes = IMMUTABLE.findall(creation_code[:start])

@@ -73,10 +73,10 @@ class _Stream:
     runs: BoundedCache[Run, None] = field(default_factory=lambda: BoundedCache(MAX_RUNS_PER_STREAM))
     keys: KeyList | None = None
     latest_time: int = 0
-    latest: "int | _KeyedValues | None" = None
+    latest: int | _KeyedValues | None = None
     """The latest certified price or prices, which outlast their tick's record."""
 
-    def set_latest(self, time: int, prices: "int | _KeyedValues") -> None:
+    def set_latest(self, time: int, prices: int | _KeyedValues) -> None:
         if time >= self.latest_time:
             self.latest_time = time
             self.latest = prices
@@ -97,8 +97,8 @@ class _Tick:
 
 class _KeyedValues(NamedTuple):
     keys: KeyList
-    prices: "array[int]"
-    confidences: "array[int]"
+    prices: array[int]
+    confidences: array[int]
     size: int
 
 

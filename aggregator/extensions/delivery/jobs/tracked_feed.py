@@ -339,7 +339,7 @@ class TrackedFeed:
 
     # ── Rules and views ───────────────────────────────────────────────────────────────────────────────
 
-    def shares_target_with(self, other: "TrackedFeed") -> bool:
+    def shares_target_with(self, other: TrackedFeed) -> bool:
         """Return True if both streams update the same contract."""
         if self.consumer is None or other.consumer is None:
             return False

@@ -32,7 +32,7 @@ class ActionQuorum:
     _report_at: float | None = None
 
     @classmethod
-    def for_workflow(cls, workflow: RegisteredWorkflow, operator_set: OperatorSetId) -> "ActionQuorum | None":
+    def for_workflow(cls, workflow: RegisteredWorkflow, operator_set: OperatorSetId) -> ActionQuorum | None:
         """Return a check of the highest threshold among the set's later phases, or None if there are none."""
         thresholds = [
             phase.consensus_threshold

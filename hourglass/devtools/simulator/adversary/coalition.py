@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from agent.rules.checks import observation_slot_of
 from agent.signer.signer import OperatorKeys
@@ -56,7 +56,6 @@ from messages.types import (
 )
 from messages.wire import Message, decode, encode
 
-Speculative = TypeVar("Speculative", PhaseRequest, Proposal)
 Outgoing = list[tuple[str, bytes]]
 """A list of (subject, encoded message) pairs to publish."""
 RESIGN_PROBABILITY = 0.85
@@ -73,7 +72,7 @@ class Claim(NamedTuple):
     result: bytes
 
     @classmethod
-    def from_attestation(cls, signed: Attestation) -> "Claim":
+    def from_attestation(cls, signed: Attestation) -> Claim:
         """Return the signed fields of an attestation as a `Claim`."""
         terms = signed.operator_set, signed.inputs_hash, signed.reference_timestamp
         return cls(signed.slot, *terms, signed.result)
@@ -300,7 +299,9 @@ class Coalition:
         known = next(reversed(self._attested[execution_id, index]), None)
         return None if known is None else known._replace(slot=known.slot._replace(round=round), result=result)
 
-    def _rebuild_certificates(self, message: Speculative, mutated: frozenset[str]) -> Speculative:
+    def _rebuild_certificates[Speculative: (PhaseRequest, Proposal)](
+        self, message: Speculative, mutated: frozenset[str]
+    ) -> Speculative:
         if not message.certified or "certificate" in mutated or not mutated & {"certified", "slot"}:
             return message
 

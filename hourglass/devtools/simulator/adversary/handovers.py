@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from random import Random
-from typing import TypeVar
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.digests import handover_id
@@ -49,7 +48,6 @@ from messages.subjects import PHASES
 from messages.types import AnyReportRequest, HandoverRequest, ReportRequest
 from messages.wire import decode
 
-T = TypeVar("T")
 ATTACK_INTERVAL_RANGE_S = (0.5, 6.0)
 FORGED_WEIGHT = StakeWeight(10**6)
 
@@ -168,7 +166,7 @@ class HandoverAdversary:
         self.trace(tactic)
         self.counts[tactic] += 1
 
-    def _pick(self, options: Iterable[T]) -> T:
+    def _pick[T](self, options: Iterable[T]) -> T:
         if not (listed := list(options)):
             raise _Impossible
         return self.random.choice(listed)

@@ -45,7 +45,7 @@ class AbsentValue:
 class ListOf:
     """A list of variable length."""
 
-    item: "Layout"
+    item: Layout
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,14 +53,14 @@ class Row:
     """Named fields in a fixed order."""
 
     names: tuple[str, ...]
-    members: tuple["Layout", ...]
+    members: tuple[Layout, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
     """One of several layouts."""
 
-    options: tuple["Layout", ...]
+    options: tuple[Layout, ...]
 
 
 Layout = Integer | Binary | Text | AbsentValue | ListOf | Row | Choice
@@ -135,7 +135,7 @@ def matches_layout(layout: Layout, value: object) -> bool:
         case ListOf(item), list(items):
             return all(matches_layout(item, entry) for entry in items)
         case Row(_, members), list(items):
-            return len(items) == len(members) and all(map(matches_layout, members, items))
+            return len(items) == len(members) and all(map(matches_layout, members, items, strict=True))
         case _:
             return isinstance(layout, AbsentValue) and value is None
 

@@ -53,7 +53,7 @@ class Strategy(NamedTuple):
     """The probability that a proposal reaches a given agent."""
 
     @classmethod
-    def draw(cls, random: Random) -> "Strategy":
+    def draw(cls, random: Random) -> Strategy:
         """Draw every choice independently."""
 
         def delay() -> float | None:

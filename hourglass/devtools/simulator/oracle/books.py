@@ -52,7 +52,7 @@ class Books:
     renewals: list[Renewal] = field(default_factory=list)
 
     @classmethod
-    def read(cls, ledger: Ledger, head: int) -> "Books":
+    def read(cls, ledger: Ledger, head: int) -> Books:
         """Read the ledger's blocks up to number `head`."""
         books = cls()
         for mined in filter(None, map(ledger.get_block, range(head + 1))):

@@ -16,7 +16,7 @@ class RecordedBlock:
     """A block on any fork, with the times at which it became and stopped being the chain's head."""
 
     mined: MinedBlock
-    parent: "RecordedBlock | None"
+    parent: RecordedBlock | None
     head_since: float
     head_until: float = inf
 
@@ -25,7 +25,7 @@ class RecordedBlock:
         """The block's number."""
         return self.mined.header.number
 
-    def ancestor(self, number: int) -> "RecordedBlock | None":
+    def ancestor(self, number: int) -> RecordedBlock | None:
         """Return the ancestor that has the given block number. A block counts as its own ancestor."""
         block: RecordedBlock | None = self
         while block is not None and block.number > number:

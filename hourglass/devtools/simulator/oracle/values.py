@@ -32,7 +32,7 @@ class TickTimetable(NamedTuple):
     total: int
 
     @classmethod
-    def from_metadata(cls, phase: PhaseDefinition, started_at: int, deadline: int) -> "TickTimetable":
+    def from_metadata(cls, phase: PhaseDefinition, started_at: int, deadline: int) -> TickTimetable:
         """Derive the timetable from the phase's metadata."""
         interval_s, updates = abi.decode(("uint256", "uint256"), phase.metadata[:64])
         length_s = deadline - started_at

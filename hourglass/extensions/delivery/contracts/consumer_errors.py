@@ -154,7 +154,7 @@ def _decode_error_string(data: bytes) -> str:
 
 
 async def estimate_delivery_gas(
-    chain: "EvmChain", to: Address, data: bytes, sender: Address, after_pool: bool = False
+    chain: EvmChain, to: Address, data: bytes, sender: Address, after_pool: bool = False
 ) -> int | DeliveryRefusal:
     """Return the gas limit that the delivery needs, or the reason why it would revert. Raises `ChainError`.
 

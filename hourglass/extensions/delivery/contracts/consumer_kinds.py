@@ -59,7 +59,7 @@ RESULT_CONSUMER_VIEWS = {
 """For each kind of result consumer, the views that together identify it."""
 
 
-async def identify_consumer(chain: "EvmChain", address: Address) -> ConsumerKind | None:
+async def identify_consumer(chain: EvmChain, address: Address) -> ConsumerKind | None:
     """Return the kind of the contract, or None if the address holds no consumer or feed. Raises ChainError."""
 
     async def has_view(kind: ConsumerKind, view: str, *arguments: object) -> bool:
@@ -80,7 +80,7 @@ async def identify_consumer(chain: "EvmChain", address: Address) -> ConsumerKind
     return ConsumerKind.RESULT_FORWARDER if is_forwarder else ConsumerKind.OTHER
 
 
-async def protects_cre_consumers(chain: "EvmChain", deliveries: Address) -> bool:
+async def protects_cre_consumers(chain: EvmChain, deliveries: Address) -> bool:
     """Return True if the `Deliveries` contract protects Chainlink CRE consumers from unwanted results.
 
     Unwanted results are outdated, or come from executions that third parties started. Only releases with the `namedAt`
@@ -96,7 +96,7 @@ async def protects_cre_consumers(chain: "EvmChain", deliveries: Address) -> bool
     return True
 
 
-async def is_cre_receiver(chain: "EvmChain", consumer: Address) -> bool:
+async def is_cre_receiver(chain: EvmChain, consumer: Address) -> bool:
     """Return True if the consumer is a Chainlink CRE receiver. Return False if the address has no contract."""
     is_result_consumer = await chain.view_or_none(
         load_contract("PriceFeed"), consumer, "supportsInterface", RESULT_CONSUMER_INTERFACE_ID
@@ -104,7 +104,7 @@ async def is_cre_receiver(chain: "EvmChain", consumer: Address) -> bool:
     return is_result_consumer is False
 
 
-async def accepts_results(chain: "EvmChain", consumer: Address) -> bool:
+async def accepts_results(chain: EvmChain, consumer: Address) -> bool:
     """Return True if a deliveries contract would call this consumer with a result. A feed accepts only ticks."""
     supports = partial(chain.view_or_none, load_contract("PriceFeed"), consumer, "supportsInterface")
     return bool(await supports(RESULT_CONSUMER_INTERFACE_ID) or await supports(CRE_RECEIVER_INTERFACE_ID))

@@ -22,7 +22,7 @@ COUNT_BYTES = 8
 """The length of the execution counter."""
 
 
-async def read_execution_count(chain: "EvmChain", block: BlockNumber | None) -> int | None:
+async def read_execution_count(chain: EvmChain, block: BlockNumber | None) -> int | None:
     """Read from storage how many executions had started by the end of `block` (None means the latest block).
 
     Returns None if the RPC endpoint rejects the request or returns an invalid response.
@@ -32,7 +32,7 @@ async def read_execution_count(chain: "EvmChain", block: BlockNumber | None) -> 
         word = await chain.rpc.request("eth_getStorageAt", str(chain.state_machine), hex(COUNT_SLOT), at)
         padded = bytes.fromhex(word.removeprefix("0x")).rjust(WORD_BYTES, b"\0")
         return int.from_bytes(padded[COUNT_OFFSET : COUNT_OFFSET + COUNT_BYTES], "big")
-    except (RpcRefusedError, ValueError, TypeError, AttributeError):
+    except RpcRefusedError, ValueError, TypeError, AttributeError:
         return None
 
 

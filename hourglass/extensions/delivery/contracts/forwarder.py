@@ -86,9 +86,7 @@ def is_due(action: Action, stored: TimedPrice) -> bool:
     return bool(action) and action.block >= stored.time
 
 
-async def read_allowed_calls(
-    chain: "EvmChain", forwarder: Address, before: int
-) -> list[tuple[Address, bytes]]:
+async def read_allowed_calls(chain: EvmChain, forwarder: Address, before: int) -> list[tuple[Address, bytes]]:
     """Return the target and prefix of each entry, given a block that is not earlier than the deployment."""
     contract = load_contract(STREAM_FORWARDER)
     read = partial(chain.logs_matching, forwarder, (contract.event_topic("CallAllowed"),))
@@ -100,13 +98,13 @@ async def read_allowed_calls(
 
 
 async def read_action_logs(
-    chain: "EvmChain", forwarder: Address, first: int, last: int
+    chain: EvmChain, forwarder: Address, first: int, last: int
 ) -> tuple[ChainLog, ...]:
     """Return the events of a `StreamForwarder`'s actions in an inclusive range of blocks."""
     return await chain.logs_matching(forwarder, (FORWARDED,), BlockNumber(first), BlockNumber(last))
 
 
-async def read_action(chain: "EvmChain", log: ChainLog) -> Action | None:
+async def read_action(chain: EvmChain, log: ChainLog) -> Action | None:
     """Return the action whose hash an event has, or None if a contract built the proof, so that no calldata has it."""
     return find_action(await chain.calldata_of(log.tx_hash) or b"", log)
 

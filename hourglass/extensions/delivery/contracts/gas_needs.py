@@ -57,7 +57,7 @@ class GasDiagnoses:
 
 
 async def explain_result_gas(
-    chain: "EvmChain", sender: Address, consumer: Consumer, certified: Sequence[Any], report: bytes = b""
+    chain: EvmChain, sender: Address, consumer: Consumer, certified: Sequence[Any], report: bytes = b""
 ) -> str:
     """Estimate a deliveries contract's call with a `CertifiedResult`. A destination chain needs its report too."""
     execution, _, workflow, creator, name, _, _, _, phase, *_, result = certified

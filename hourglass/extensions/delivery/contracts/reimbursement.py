@@ -115,7 +115,7 @@ class Offer:
         """True if the sponsor has a deposit for this contract, whichever relayers it pays."""
         return self.account is not None or self.pays_only_others
 
-    def from_reserve(self, large_moves: int) -> "Offer":
+    def from_reserve(self, large_moves: int) -> Offer:
         """Return the reserve's offer for an urgent update with this many large moves."""
         gas = _covered_gas(self.reserve.allowance(large_moves), self.gas_price)
         refusal = "" if gas else "The feed's reserve has nothing left for this update today."

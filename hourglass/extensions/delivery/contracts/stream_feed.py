@@ -47,7 +47,7 @@ class FeedPrices:
     halting: frozenset[bytes] = frozenset()
     """The IDs that their offered prices would halt."""
 
-    def after(self, sent: Mapping[bytes, TimedPrice]) -> "FeedPrices":
+    def after(self, sent: Mapping[bytes, TimedPrice]) -> FeedPrices:
         """Return the state that follows an update with some of the offered prices."""
         halts = self.halting.intersection(sent)
         return FeedPrices(
@@ -100,7 +100,7 @@ async def _read_optional(read: Callable[..., Awaitable[Any]], view: str) -> Any:
     """Return the value of a view, or None if the contract lacks it."""
     try:
         return await read(view)
-    except (RevertedError, ValueError):
+    except RevertedError, ValueError:
         return None
 
 
@@ -108,7 +108,7 @@ async def is_admitted(chain: Chain, feed: Address, proof: StreamProof) -> bool:
     """Return False if the feed has a policy that rejects the proof's definition or initiator. Raises ChainError."""
     try:
         policy = await (await reader_at_head(chain, feed, "GuardedStreamFeed"))("policy")
-    except (RevertedError, ValueError):
+    except RevertedError, ValueError:
         return True
     read = await reader_at_head(chain, policy, "TrustPolicy")
     try:

@@ -34,6 +34,6 @@ async def _read_owner(chain: Chain, target: Address) -> Address:
         owner: Address = contract.decode_result(
             "owner", await chain.call_latest(target, contract.encode_call("owner"))
         )[0]
-    except (RevertedError, ValueError):
+    except RevertedError, ValueError:
         return ZERO_ADDRESS
     return owner

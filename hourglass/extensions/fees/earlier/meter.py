@@ -253,7 +253,7 @@ class StreamMeter(DeployedContract, Meter):
     contract: Contract = field(default_factory=_meter_contract, init=False)
 
     @classmethod
-    async def of_vault(cls, vault: FeeVault | None) -> "StreamMeter | None":
+    async def of_vault(cls, vault: FeeVault | None) -> StreamMeter | None:
         """Return a vault's meter, or None if there is no vault or it does not charge streams by time."""
         if vault is None:
             return None

@@ -26,7 +26,7 @@ class Share:
     """The amount, if it is in ether."""
     is_declined: bool = False
 
-    def declined(self, reason: object) -> "Share":
+    def declined(self, reason: object) -> Share:
         """Return the share without its claim."""
         return replace(self, outcome=f"not claimed: {reason}", call=None, is_declined=True)
 

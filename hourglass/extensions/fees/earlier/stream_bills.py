@@ -65,7 +65,7 @@ class StreamBill:
     """The seconds between two settlements of the execution's fastest stream."""
 
     @classmethod
-    async def find(cls, vault: FeeVault, execution: ExecutionId) -> "StreamBill | None":
+    async def find(cls, vault: FeeVault, execution: ExecutionId) -> StreamBill | None:
         """Read an execution's bill, or return None if the execution paid this vault for no stream."""
         meter = await StreamMeter.of_vault(vault)
         chain = vault.chain
@@ -90,7 +90,7 @@ class StreamBill:
         return cls(execution, meter, bill, currency, tuple(streams), period_s)
 
     @classmethod
-    async def find_or_raise(cls, vault: FeeVault, execution: ExecutionId) -> "StreamBill":
+    async def find_or_raise(cls, vault: FeeVault, execution: ExecutionId) -> StreamBill:
         """Read an execution's bill. Raises ConfigError if the execution paid this vault for no stream."""
         bill = await cls.find(vault, execution)
         if bill is None:

@@ -59,7 +59,7 @@ class Funding:
     definition: WorkflowDefinition
     fee_wei: int = 0
     """The payment for one execution, including its stream deposit."""
-    rate: "StreamRate | None" = None
+    rate: StreamRate | None = None
     credit_wei: int = 0
     """The refunds that the schedule has not collected yet."""
     terms: Terms | None = None

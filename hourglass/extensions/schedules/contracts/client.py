@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar, assert_never
+from typing import Any, assert_never
 
 from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.client import EvmChain
@@ -56,8 +56,6 @@ from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BlockNumber, ExecutionId, TxHash
 from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Overlap, Schedule, ScheduleKind
 
-T = TypeVar("T")
-U = TypeVar("U")
 TIP_TTL_S = 600.0
 
 log = Logger()
@@ -576,7 +574,7 @@ async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules |
     )
 
 
-async def _read_in_pages(
+async def _read_in_pages[T, U](
     read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]
 ) -> list[U]:
     pages = [
@@ -586,7 +584,7 @@ async def _read_in_pages(
     return [item for page in pages for item in page]
 
 
-async def _read_skipping_unreadable(
+async def _read_skipping_unreadable[T, U](
     read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], items: Sequence[T]
 ) -> list[U]:
     """Call `read` on a batch of schedules, skipping the schedules that cannot be read.

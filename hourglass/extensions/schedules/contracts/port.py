@@ -86,7 +86,7 @@ class Skip:
     """The next occurrence. The contract still reports the skipped occurrence as its next."""
 
     @property
-    def outcome(self) -> "OccurrenceOutcome":
+    def outcome(self) -> OccurrenceOutcome:
         """The outcome that the contract would have logged."""
         return OccurrenceOutcome(self.at, "skipped", self.execution_id)
 
@@ -126,7 +126,7 @@ class ScheduleOverview:
     """The schedule's own deposit, which a sponsored schedule does not spend."""
     starts: str = ""
     """A description of the trigger: an interval such as "5m", a cron expression, or "event of 0x…"."""
-    awaits: "EventSchedule | None" = None
+    awaits: EventSchedule | None = None
     """The event filter of an event schedule, or None for a time-based schedule."""
     limits: SpendingLimits | None = None
     """The schedule's spending limits, or None if they are unknown."""
@@ -259,7 +259,7 @@ class LongEvent:
     data_bytes: int
 
     @classmethod
-    def from_log(cls, log: ChainLog) -> "LongEvent | None":
+    def from_log(cls, log: ChainLog) -> LongEvent | None:
         """Return the summary of a log, or None if the log is short enough to start an execution."""
         size = len(log.data)
         return cls(log.block, log.log_index, log.tx_hash, size) if size > MAX_DATA_BYTES else None

@@ -51,7 +51,7 @@ class _Finding(NamedTuple):
         return [self.state.name, obstacle, self.examined_at, self.found_at]
 
     @classmethod
-    def from_json(cls, stored: Sequence[Any]) -> "_Finding":
+    def from_json(cls, stored: Sequence[Any]) -> _Finding:
         state, obstacle, *blocks = stored
         return cls(DeliveryState[state], obstacle and Obstacle(Reason[obstacle[0]], obstacle[1]), *blocks)
 

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.encoding.codec import load_contract
@@ -40,8 +40,6 @@ from hourglass.workflow.starting_event import (
     is_phase_result_log,
     name_topics_of,
 )
-
-T = TypeVar("T")
 
 SCHEDULE = "EventSchedule"
 CHANGE_EVENTS = "PausedSet", "LimitsSet"
@@ -139,7 +137,7 @@ class EventMatcher:
             max(self._cut_at, default=None),
         )
 
-    async def _search(
+    async def _search[T](
         self,
         emitter: Emitters,
         topics: TopicFilter,
@@ -152,7 +150,7 @@ class EventMatcher:
         self._note_coverage(search, first, self.window.head.number)
         return search.items
 
-    def _note_coverage(self, search: LogSearch[T], first: int, last: int) -> None:
+    def _note_coverage[T](self, search: LogSearch[T], first: int, last: int) -> None:
         if not search.covers(first, last):
             self._cut_at.append(search.first if search.last >= last else last + 1)
 

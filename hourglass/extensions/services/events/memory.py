@@ -2,14 +2,12 @@
 
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from hourglass.chain.reading.scan_cache import recall_fact, remember_fact
 from hourglass.extensions.services.events.searches import LogSearch, Trail
 from hourglass.extensions.services.sources import Window
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
-
-T = TypeVar("T")
 
 MAX_LOOKUPS = 100
 """The most lookups of one reading. Each serves one event, and takes a few requests."""
@@ -20,7 +18,7 @@ class LookupsSpentError(Exception):
 
 
 @dataclass(slots=True)
-class _Generations(Generic[T]):
+class _Generations[T]:
     """A cache that forgets what a whole reading has not used."""
 
     _used: dict[Hashable, T] = field(default_factory=dict)
@@ -67,7 +65,7 @@ class AccountMemory:
         """Return a value that this reading or the previous one has used, or None."""
         return self._values.get(key)
 
-    def put(self, value: T, *key: Hashable) -> T:
+    def put[T](self, value: T, *key: Hashable) -> T:
         """Keep a value, and return it."""
         self._values.put(key, value)
         return value
@@ -97,12 +95,12 @@ class AccountMemory:
             self.put(known, subject)
         return known
 
-    def remember(self, window: Window, subject: str, fact: T) -> T:
+    def remember[T](self, window: Window, subject: str, fact: T) -> T:
         """Keep a JSON value, also in a command's cache on disk, and return it."""
         remember_fact(window.chain, subject, fact)
         return self.put(fact, subject)
 
-    async def look_up(self, window: Window, subject: str, read: Callable[[], Awaitable[T]]) -> T:
+    async def look_up[T](self, window: Window, subject: str, read: Callable[[], Awaitable[T]]) -> T:
         """Return a JSON value that cannot change, which is read once. Raises LookupsSpentError or ChainError."""
         known: T | None = self.recall(window, subject)
         if known is not None:

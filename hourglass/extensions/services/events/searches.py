@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from heapq import nsmallest
-from typing import Generic, TypeVar
 
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.one_reading import within_budget
@@ -15,8 +14,6 @@ from hourglass.records.event_log import REORG_DEPTH
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, Emitters, TopicFilter
 from hourglass.workflow.identifiers import BlockNumber
 
-T = TypeVar("T")
-
 MAX_LOGS = 100_000
 """The most logs that a search reads in one reading, and the most items that it keeps."""
 BYTES_PER_LOG = 1_024
@@ -24,7 +21,7 @@ BYTES_PER_LOG = 1_024
 
 
 @dataclass(slots=True)
-class LogSearch(Generic[T]):
+class LogSearch[T]:
     """The items of one query in the blocks from `first` to `last`, oldest first."""
 
     emitter: Emitters
@@ -107,7 +104,7 @@ class LogSearch(Generic[T]):
 
 
 @dataclass(slots=True)
-class Trail(Generic[T]):
+class Trail[T]:
     """The items of one execution, oldest first."""
 
     unsettled: int
@@ -120,7 +117,7 @@ class Trail(Generic[T]):
         return [item for _, item in self.entries]
 
 
-async def follow_executions(
+async def follow_executions[T](
     window: Window,
     emitter: Emitters,
     kinds: tuple[bytes, ...] | None,

@@ -269,7 +269,7 @@ class MemoryChain(MockStateReads):
         ]
         return (*earlier, *(_phase_view(after, execution, workflow, index) for index in indices))
 
-    def for_state_machine(self, state_machine: Address) -> "MemoryChain":
+    def for_state_machine(self, state_machine: Address) -> MemoryChain:
         """Return the client for the given state machine, which is always this endpoint.
 
         The fake has only one state machine, so any other address raises ChainError(CONTRACT_MISSING).

@@ -37,7 +37,7 @@ class ConsumerReverted(Exception):
         self.data = data
 
     @classmethod
-    def with_message(cls, text: str) -> "ConsumerReverted":
+    def with_message(cls, text: str) -> ConsumerReverted:
         """Build the revert that `require(false, text)` would produce."""
         return cls(ERROR_SELECTOR + encode(["string"], [text]))
 

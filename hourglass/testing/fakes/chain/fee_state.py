@@ -95,16 +95,16 @@ class FeeState:
         """Return a stream's record, which is empty before the first settlement."""
         return self.streams.get(stream_id) or StoredStream()
 
-    def with_deposit(self, execution: ExecutionId, **changes: int) -> "FeeState":
+    def with_deposit(self, execution: ExecutionId, **changes: int) -> FeeState:
         """Return a copy in which an execution's deposit has these changes."""
         return replace(
             self, deposits={**self.deposits, execution: replace(self.deposits[execution], **changes)}
         )
 
-    def with_bill(self, execution: ExecutionId, **changes: Any) -> "FeeState":
+    def with_bill(self, execution: ExecutionId, **changes: Any) -> FeeState:
         """Return a copy in which an execution's bill has these changes."""
         return replace(self, bills={**self.bills, execution: replace(self.bills[execution], **changes)})
 
-    def with_stream(self, stream_id: StreamId, **changes: Any) -> "FeeState":
+    def with_stream(self, stream_id: StreamId, **changes: Any) -> FeeState:
         """Return a copy in which a stream's record has these changes."""
         return replace(self, streams={**self.streams, stream_id: replace(self.stream(stream_id), **changes)})

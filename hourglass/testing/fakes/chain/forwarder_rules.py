@@ -115,7 +115,7 @@ def _answer(name: str, views: Mapping[str, Callable[..., tuple[Any, ...]]], data
     try:
         function, arguments = contract.decode_call(data)
         view = views[function]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise revert_error("unknown") from None
     return contract.encode_result(function, *view(*arguments))
 

@@ -152,7 +152,7 @@ class ContractState:
     own_verifier: VerifierState = field(default_factory=VerifierState)
     renewal_accounts: Mapping[Address, StoredRenewalAccount] = field(default_factory=dict)
     forwarders: Mapping[Address, StoredForwarder] = field(default_factory=dict)
-    models: Mapping[Address, "ContractModel"] = field(default_factory=dict)
+    models: Mapping[Address, ContractModel] = field(default_factory=dict)
     """Further contracts that a simulation has deployed."""
 
     def starts_for(self, creator: Address, account: Address) -> bool:
@@ -200,7 +200,7 @@ class ContractModel(Protocol):
 
     def transact(
         self, state: ContractState, data: bytes, sender: Address, now: ChainTime, gas_price_wei: int
-    ) -> Mapping[Address, "ContractModel"]:
+    ) -> Mapping[Address, ContractModel]:
         """Return the models that a transaction changes."""
         ...
 

@@ -5,7 +5,7 @@ A fake event schedule pays the fee whoever starts it, whereas the real one makes
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CallContract, CancelExecution, CheckPhaseTimeout, ExecuteWorkflow
@@ -53,11 +53,8 @@ MAX_LOG_TOPICS = 4
 UINT256_MAX = 2**256 - 1
 
 
-Record = TypeVar("Record", bound=StoredDepositor)
-
-
 @dataclass(slots=True)
-class DepositorCall(Generic[Record]):
+class DepositorCall[Record: StoredDepositor]:
     """One call of a contract that pays for starts from its deposit or its sponsor's balance, within a daily limit."""
 
     records: ClassVar[str]

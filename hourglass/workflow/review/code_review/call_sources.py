@@ -1,7 +1,6 @@
 """Recognizes the calls of contract objects in a function's code, and the results of reading them."""
 
 import ast
-import inspect
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -12,6 +11,7 @@ from types import FunctionType, ModuleType
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.encoding.calls import Call, Contract, ContractFunction, is_read
+from hourglass.workflow.function_signatures import read_signature
 from hourglass.workflow.handler.chain_reads import ChainReader
 from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method, constant_of
 from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
@@ -57,7 +57,7 @@ class Origins:
         if isinstance(target, ast.Name):
             uses = [node for node in ast.walk(scope) if isinstance(node, ast.Name) and node.id == target.id]
             is_parameter = (
-                scope is self._names.node and target.id in inspect.signature(self._names.function).parameters
+                scope is self._names.node and target.id in read_signature(self._names.function).parameters
             )
             if not is_parameter and sum(isinstance(use.ctx, ast.Store) for use in uses) == 1:
                 self._origins.update((use, value) for use in uses if use is not target)
@@ -125,8 +125,9 @@ class CallSources:
         called = self.names.resolve(node.func)
         if (function := called.python_function()) is None:
             return called.value is Call
-        if "return" in function.__annotations__:
-            return re.search(r"\bCall\b", str(function.__annotations__["return"])) is not None
+        signature = read_signature(function, follow_wrapped=False)
+        if signature.return_annotation is not signature.empty:
+            return re.search(r"\bCall\b", str(signature.return_annotation)) is not None
         if (
             function.__module__ != self.names.function.__module__
             or (body := self.find_node(function)) is None

@@ -44,7 +44,7 @@ class Unit(NamedTuple):
     decimals: int | None
     is_fraction: bool
 
-    def clashes_with(self, other: "Unit") -> bool:
+    def clashes_with(self, other: Unit) -> bool:
         """Return True if mixing the two is wrong, or may raise TypeError in an agent."""
         are_known = self.decimals is not None and other.decimals is not None
         return self.is_fraction != other.is_fraction or (are_known and self.decimals != other.decimals)
@@ -81,7 +81,7 @@ class _Units:
     """The unit of each local variable, or None if that is unknown or changes."""
 
     @classmethod
-    def of(cls, function: FunctionType, tree: ast.AST) -> "_Units":
+    def of(cls, function: FunctionType, tree: ast.AST) -> _Units:
         units = cls(list_variables(function))
         nodes = [
             node for node in ast.walk(tree) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)

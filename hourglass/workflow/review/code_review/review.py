@@ -159,7 +159,7 @@ def _unreadable_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase
 
 def _review_function(
     starts: list[_EntryPoint],
-    sources: "SourceCache",
+    sources: SourceCache,
     hosts: Sequence[str] | None,
     known: KnownFunctions,
     phase: PhaseIndex | None,
@@ -227,7 +227,7 @@ class SourceCache:
                 # If functions on one line share a key, keep the outer function, which contains the inner one.
                 nodes = reversed(list(_iter_function_nodes(tree)))
                 self._functions[code.co_filename] = dict(nodes)
-            except (SyntaxError, ValueError):
+            except SyntaxError, ValueError:
                 self._functions[code.co_filename] = {}
         return self._functions[code.co_filename].get((code.co_firstlineno, code.co_name))
 

@@ -52,8 +52,8 @@ class _LayoutItem:
     layer: int
     width: float
     height: float
-    above: list["_LayoutItem"] = field(default_factory=list)
-    below: list["_LayoutItem"] = field(default_factory=list)
+    above: list[_LayoutItem] = field(default_factory=list)
+    below: list[_LayoutItem] = field(default_factory=list)
     position: int = 0
     x: float = 0.0
 

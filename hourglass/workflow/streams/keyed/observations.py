@@ -30,7 +30,7 @@ class KeyedObservation(NamedTuple):
     values: tuple[int, ...]
 
     @classmethod
-    def decode(cls, data: bytes) -> "KeyedObservation":
+    def decode(cls, data: bytes) -> KeyedObservation:
         """Decode an observation. Raises ValueError if it is malformed."""
         if len(data) < HEADER_BYTES or data[0] != StreamFormat.KEYED:
             raise ValueError("a keyed observation must begin with the byte 4, a timestamp and a count")
@@ -86,7 +86,7 @@ def _to_bytes(values: dict[str, int]) -> bytes:
             }
             numbers = [listed[name] for name in keys.names]
             return keys.encoded + struct.pack(f">{len(values)}q", *numbers)
-    except (ValueError, TypeError, struct.error):
+    except ValueError, TypeError, struct.error:
         pass  # The slower check below names the item.
     _, problems = drop_invalid_items(values)
     raise HandlerError(Reason.HANDLER_WRONG_TYPE, problems[0]) if problems else HandlerError(Reason.NO_VALUES)

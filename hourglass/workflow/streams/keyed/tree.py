@@ -50,7 +50,7 @@ class KeyedTree:
     confidences: Sequence[int]
 
     @classmethod
-    def from_mapping(cls, values: Mapping[str, tuple[int, int]]) -> "KeyedTree":
+    def from_mapping(cls, values: Mapping[str, tuple[int, int]]) -> KeyedTree:
         """Build the tree from each key's value and confidence. Raises ValueError if a key or a number is invalid."""
         keys = key_list_of(tuple(values))
         numbers, confidences = zip(*map(values.__getitem__, keys.names), strict=True)
@@ -65,7 +65,7 @@ class KeyedTree:
         return self.keys.encoded + struct.pack(f">{count}q{count}Q", *self.values, *self.confidences)
 
     @classmethod
-    def decode(cls, data: bytes) -> "KeyedTree":
+    def decode(cls, data: bytes) -> KeyedTree:
         """Decode a tree. Raises ValueError if the data is malformed."""
         keys, rest = split_key_list(data)
         count = len(keys.ids)
@@ -90,10 +90,10 @@ class KeyedTree:
 
     @cached_property
     def _levels(self) -> list[list[bytes]]:
-        level = list(map(keccak, map(LEAF.pack, self.keys.ids, self.values, self.confidences)))
+        level = list(map(keccak, map(LEAF.pack, self.keys.ids, self.values, self.confidences, strict=False)))
         levels = [level]
         while len(level) > 1:
-            level = [*map(_hash_pair, level[::2], level[1::2]), *level[len(level) & ~1 :]]
+            level = [*map(_hash_pair, level[::2], level[1::2], strict=False), *level[len(level) & ~1 :]]
             levels.append(level)
         return levels
 

@@ -91,7 +91,7 @@ class Scene:
             self.addresses[contract], load_contract(contract).encode_call(function, *arguments), value
         )
 
-    async def install(self) -> "Scene":
+    async def install(self) -> Scene:
         await self.world.register_workflow(TICKER)
         await self.world.send(self.call("StreamFeeVault", "setSchedule", SCHEDULE.as_struct()))
         await self.world.send(self.call("StreamMeter", *RATE.as_call(None)))

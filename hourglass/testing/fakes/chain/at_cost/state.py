@@ -129,7 +129,7 @@ class Pool(NamedTuple):
         """The earnings of all parties."""
         return self.operators + self.aggregators + self.protocol
 
-    def plus(self, operators: int = 0, aggregators: int = 0, protocol: int = 0) -> "Pool":
+    def plus(self, operators: int = 0, aggregators: int = 0, protocol: int = 0) -> Pool:
         """Return the pool with these amounts added."""
         return Pool(
             self.operators + operators, self.aggregators + aggregators, self.protocol + protocol, *self[3:]

@@ -7,7 +7,7 @@ import pytest
 from eth_keys.backends.native.main import NativeECCBackend
 from eth_keys.datatypes import PrivateKey, Signature
 
-from hourglass.certificate.secp256k1 import public_key_of, recovered_key, sign_recoverable
+from hourglass.common.secp256k1 import public_key_of, recovered_key, sign_recoverable
 
 ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 SECRETS = (1, 2, ORDER - 1, 0x5EC2E7 << 200)
@@ -55,7 +55,9 @@ def test_a_wrong_length_or_recovery_id_recovers_nothing() -> None:
     signature = sign_recoverable(SECRET, DIGESTS[1])
     wrong = [b"", signature[:-1], signature + b"\0", *(signature[:-1] + bytes([v]) for v in range(2, 256))]
     assert {recovered_key(candidate, DIGESTS[1]) for candidate in wrong} == {None}
-    assert {recovered_key(signature, digest) for digest in (b"", DIGESTS[1][:-1], DIGESTS[1] + b"\0")} == {None}
+    assert {recovered_key(signature, digest) for digest in (b"", DIGESTS[1][:-1], DIGESTS[1] + b"\0")} == {
+        None
+    }
 
 
 @pytest.mark.parametrize("secret", [b"", SECRET[1:], SECRET + b"\0", bytes(32), ORDER.to_bytes(32, "big")])
