@@ -1690,7 +1690,7 @@ class Reason(Enum):
         "requirements_not_locked", Fault.AUTHOR,
         "The project's dependencies are not locked by hash.",
         "The lock file excludes the operators' Python, or has an entry without hashes, a URL, a path or an option.",
-        "Run `uv lock`, or `uv pip compile --universal --python-version 3.11 --generate-hashes` for requirements.txt.",
+        "Run `uv lock`, or `uv pip compile --universal --python-version 3.14 --generate-hashes` for requirements.txt.",
     )
     INDEX_UNREACHABLE = (
         "index_unreachable", Fault.OPERATOR,

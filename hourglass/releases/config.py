@@ -15,7 +15,7 @@ class ReleaseConfig(StrictModel):
     """
     exclude: tuple[str, ...] = ()
     """Patterns of further files and folders to omit. They take precedence over `include`."""
-    python: str = Field(default="3.11", pattern=r"^3\.[1-9][0-9]$")
+    python: str = Field(default="3.14", pattern=r"^3\.[1-9][0-9]$")
     """The oldest Python version that your operators run, in quotes. The build checks the lock file against it. The
     default is the version of the agent's image.
     """

@@ -53,7 +53,7 @@ def test_no_mutant_uses_an_undefined_name(tmp_path: Path) -> None:
         (tmp_path / f"{mutant.name}.py").write_text(mutant.apply((ROOT / mutant.file).read_text("utf-8")))
     command = [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select", "F821"]
     checked = subprocess.run(
-        [*command, "--target-version", "py311", tmp_path], capture_output=True, text=True, check=False
+        [*command, "--target-version", "py314", tmp_path], capture_output=True, text=True, check=False
     )
     assert checked.returncode == 0, checked.stdout + checked.stderr
 

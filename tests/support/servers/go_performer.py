@@ -14,7 +14,7 @@ TARGET = ".setup/go-performer"
 def require_go() -> None:
     """Skip the test if Go is not installed, or fail it in CI."""
     if shutil.which("go") is None:
-        unavailable("the Go package's tests need Go 1.23.6 or later")
+        unavailable("the Go package's tests need Go 1.27 or later")
 
 
 def build_go_performer() -> Path:

@@ -27,7 +27,6 @@ async def test_pipe_reads_are_charged_and_paced() -> None:
     quota = Mock(event_loop=Mock(wait_s=0.05))
     read_end, write_end = os.pipe()
     reader, transport = await open_metered_pipe(read_end, quota)
-    # Pipes have no `is_reading` in early releases of Python 3.11.
     transport.pause_reading = Mock(wraps=transport.pause_reading)
     os.write(write_end, b"a")
     assert await reader.read(9) == b"a"
