@@ -33,6 +33,7 @@ from hourglass.certificate.observations import authenticate_observation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.errors import ConfigError, DecodeError, SignerError
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.secrets.files import create_tls_context
 from hourglass.workflow.identifiers import Address, ChainTime, CurveType, OperatorSetId
 from messages.types import Attestation, Observation
 
@@ -276,7 +277,7 @@ def _connect_tls(host: str, port: int, context: ssl.SSLContext, timeout_s: float
 
 def _tls_context(config: RemoteSignerConfig) -> ssl.SSLContext:
     try:
-        context = ssl.create_default_context(cafile=config.ca_file)
+        context = create_tls_context(config.ca_file)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         if config.client_certificate_file is not None:
             # Pass an empty password, so that an encrypted key fails instead of prompting.

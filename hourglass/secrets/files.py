@@ -148,6 +148,16 @@ def write_secret(path: Path, text: str) -> Path:
     return path
 
 
+def create_tls_context(ca: Path | None) -> ssl.SSLContext:
+    """Return a client context that trusts `ca`, or else the system trust store. Raises OSError or ValueError."""
+    context = ssl.create_default_context(cafile=ca)
+    if ca is not None:
+        # Strict checking demands extensions that a private authority often lacks: `openssl req -x509` omits the key
+        # usage. Signatures, dates, host names and basic constraints are checked in any case.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 def build_client_tls_context(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
     """Build a client TLS context that trusts `ca` (default: the system trust store), with an optional client
     certificate.
@@ -155,7 +165,7 @@ def build_client_tls_context(ca: Path | None, certificate: Path | None, key: Pat
     Raises ConfigError(KEY_UNUSABLE), which names the files but not their contents.
     """
     try:
-        context = ssl.create_default_context(cafile=ca)
+        context = create_tls_context(ca)
         if certificate is not None and key is not None:
             # An empty password makes an encrypted key fail instead of prompting for one.
             context.load_cert_chain(certificate, key, password="")
