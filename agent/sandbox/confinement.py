@@ -31,6 +31,7 @@ SYSTEM_PATHS = (
     *("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/local/lib", "/etc/ld.so.cache"),
     *("/usr/share/zoneinfo", "/dev/urandom", "/proc/cpuinfo", "/sys/devices/system/cpu"),
     *mimetypes.knownfiles,
+    *filter(os.path.isabs, str(sysconfig.get_config_var("TZPATH")).split(os.pathsep)),
 )
 """Shared libraries for native wheels, and public data that the standard library and numerical libraries read."""
 ENVIRONMENT = {
