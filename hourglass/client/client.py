@@ -1,5 +1,8 @@
 """The `Client` class, which connects an application to one `WorkflowStateMachine` contract through web3.py."""
 
+# web3 is optional, so `inspect.signature` must not evaluate the annotations that name it.
+from __future__ import annotations
+
 import asyncio
 import os
 import sys
