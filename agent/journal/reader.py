@@ -11,6 +11,7 @@ from pathlib import Path
 
 from agent.journal.high_water_mark import MARK_SUFFIX, may_be_outdated, rollback_file_of
 from agent.journal.schema import SCHEMA_VERSION
+from hourglass.common.file_presence import is_present
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
@@ -44,9 +45,9 @@ def inspect_journal(path: Path) -> JournalState | None:
     """
     try:
         mark = path.with_name(path.name + MARK_SUFFIX)
-        mark_text = mark.read_text("ascii") if mark.exists() else ""
+        mark_text = mark.read_text("ascii") if is_present(mark) else ""
         marked_commits = int(mark_text or "0")
-        if not path.exists():
+        if not is_present(path):
             if not marked_commits:
                 return None
             detail = f"{path} is missing, but its high-water mark records {marked_commits} commits."
@@ -70,7 +71,7 @@ def inspect_journal(path: Path) -> JournalState | None:
     # Discard the heartbeat of a possibly outdated journal, as an agent would.
     return (
         replace(state, alive=None, may_be_outdated=True)
-        if may_be_outdated(mark_text, rollback_file_of(path).exists())
+        if may_be_outdated(mark_text, is_present(rollback_file_of(path)))
         else state
     )
 

@@ -57,6 +57,7 @@ from agent.journal.rows import (
 from agent.journal.schema import SLOT_COLUMNS, prepare_schema, sqlite_version_hint
 from agent.journal.slot_filter import SlotFilter
 from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.common.file_presence import is_present
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.runtime.disk_sync import SQLITE_PRAGMAS
@@ -137,7 +138,7 @@ class Journal:
                 # Create both files with owner-only access: the journal reveals results before they are public on-chain.
                 mark = os.open(mark_path, os.O_RDWR | os.O_CREAT, 0o600)
                 os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
-                has_rollback_file = rollback_file_of(path).exists()
+                has_rollback_file = is_present(rollback_file_of(path))
                 connection = sqlite3.connect(
                     path, timeout=LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
                 )

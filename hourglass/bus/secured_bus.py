@@ -28,6 +28,7 @@ from hourglass.bus.server_files import SEED, ServerFiles, server_folder
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.server_users import LeafNodeSite, User, render_cluster_users, render_leaf_users
 from hourglass.bus.topology import Topology
+from hourglass.common.file_presence import is_present
 from hourglass.runtime.config_files import write_config_file
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -120,7 +121,7 @@ def has_operators(folder: Path) -> bool:
 def _read_node_keys(folder: Path) -> dict[str, str]:
     """Read the current nodes' public keys from `nodes.yaml`."""
     nodes = folder / NODES
-    entries = yaml.safe_load(nodes.read_text("utf-8")) if nodes.exists() else {}
+    entries = yaml.safe_load(nodes.read_text("utf-8")) if is_present(nodes) else {}
     if not isinstance(entries, dict):
         raise invalid_config_error(f"{nodes} does not map names to public keys.")
     return entries
@@ -143,12 +144,12 @@ def _require_overlapping_members(
 def _resolve_key(seed: Path, supplied_key: str | None, current_key: str | None) -> str:
     """Return the node's public key. Generates a seed if the node has no key, and deletes a seed that is obsolete."""
     if supplied_key is not None:
-        if seed.exists() and public_key(seed) != supplied_key:
+        if is_present(seed) and public_key(seed) != supplied_key:
             seed.unlink()
         return supplied_key
     if current_key is not None:
         return current_key
-    if not seed.exists():
+    if not is_present(seed):
         write_config_file(seed, new_seed() + "\n", secret=True)
     return public_key(seed)
 
@@ -223,5 +224,5 @@ def _write_node_files(node_folder: Path, name: str, topology: Topology, files: S
 def _delete_node_files(folder: Path) -> None:
     for name in (SEED, SETTINGS, AUTHORITY):
         (folder / name).unlink(missing_ok=True)
-    if folder.exists() and not any(folder.iterdir()):
+    if is_present(folder) and not any(folder.iterdir()):
         folder.rmdir()

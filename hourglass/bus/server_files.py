@@ -26,6 +26,7 @@ from hourglass.bus.tls_certificates import (
     issue_server_certificate,
 )
 from hourglass.bus.topology import Server, Topology
+from hourglass.common.file_presence import is_present
 from hourglass.runtime.config_files import write_config_file
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -56,11 +57,11 @@ class ServerFiles:
         certificate = folder / AUTHORITY
         key = folder / AUTHORITY_KEY
         server_certificate = folder / CERTIFICATE
-        if not certificate.exists() and not server_certificate.exists():
+        if not is_present(certificate) and not is_present(server_certificate):
             issued = create_certificate_authority(now)
             write_config_file(key, issued.key.decode(), secret=True)
             write_config_file(certificate, issued.certificate.decode())
-        if not certificate.exists() and (place.leaves or place.servers[0].name):
+        if not is_present(certificate) and (place.leaves or place.servers[0].name):
             detail = (
                 f"{server_certificate} is your own certificate, but linked servers need a shared CA: move "
                 "it away."
@@ -70,8 +71,8 @@ class ServerFiles:
             folder,
             place,
             now,
-            certificate.read_text("ascii") if certificate.exists() else None,
-            key.read_bytes() if key.exists() else None,
+            certificate.read_text("ascii") if is_present(certificate) else None,
+            key.read_bytes() if is_present(key) else None,
         )
 
     def write_server(self, server: Server, users: str) -> bool:
@@ -90,7 +91,7 @@ class ServerFiles:
         deployed_folder = self._deployed_folder(server)
         self._ensure_certificate(server, in_cluster=False)
         folder = server_folder(self.folder, server.name)
-        if (folder / SEED).exists():
+        if is_present(folder / SEED):
             # NATS accepts the seed only inline, not as a path.
             write_config_file(folder / LEAF_KEY, f"nkey: {read_seed(folder / SEED)}\n", secret=True)
             (folder / SEED).unlink()
@@ -140,7 +141,7 @@ class ServerFiles:
             write_config_file(folder / AUTHORITY, self.authority)
         if self.authority is None:
             return
-        is_valid = certificate.exists() and is_valid_for_hosts(
+        is_valid = is_present(certificate) and is_valid_for_hosts(
             certificate.read_bytes(), server.hosts, self.now
         )
         if self.authority_key is None:
@@ -165,15 +166,15 @@ class ServerFiles:
     def _write(self, server: Server, main_settings: str, links: str, users: str) -> bool:
         folder = server_folder(self.folder, server.name)
         links_file = folder / LINKS
-        needs_restart = links_file.exists() and _without_comments(
+        needs_restart = is_present(links_file) and _without_comments(
             links_file.read_text("utf-8")
         ) != _without_comments(links)
         write_config_file(links_file, links)
-        if (folder / USERS).exists():
+        if is_present(folder / USERS):
             needs_restart |= has_new_accounts(users, (folder / USERS).read_text("utf-8"))
         # Keep users.conf private: a node's public key is part of the subjects on which the node receives messages.
         write_config_file(folder / USERS, users, secret=True, like=folder / KEY)
-        if not (folder / MAIN_CONFIG).exists():
+        if not is_present(folder / MAIN_CONFIG):
             write_config_file(folder / MAIN_CONFIG, main_settings)
         return needs_restart
 

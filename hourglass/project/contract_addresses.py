@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from hourglass.common.file_presence import is_present
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
 from hourglass.project.trusted_files import require_trusted_owner
@@ -67,7 +68,7 @@ def find_caller_project(caller_file: str | None) -> Path:
         files = (folder / PROJECT, folder / ADDRESSES)
         # Code in an archive has no file of its own.
         source_file = code if code and code.is_file() else None
-        require_trusted_owner((path for path in files if path.exists()), allow=folder, beside=source_file)
+        require_trusted_owner((path for path in files if is_present(path)), allow=folder, beside=source_file)
     return folder
 
 
@@ -168,7 +169,7 @@ def project_folder(start: Path) -> Path:
 def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:
     """The project's contracts on this chain. Raises DefinitionError for a file that can't be read."""
     path = folder / ADDRESSES
-    if not path.is_file():
+    if not is_present(path):
         return {}
     try:
         entries = json.loads(decode_text(path.read_bytes())).get(str(chain_id), {})
@@ -183,7 +184,7 @@ def read_all_addresses(folder: Path, *, with_local: bool = True) -> list[dict[st
     """Return the project's contracts on each chain. Raises DefinitionError for a file that can't be read."""
     read_addresses(folder, LOCAL_CHAIN)  # This checks the file's form.
     chains = (
-        json.loads(decode_text((folder / ADDRESSES).read_bytes())) if (folder / ADDRESSES).is_file() else {}
+        json.loads(decode_text((folder / ADDRESSES).read_bytes())) if is_present(folder / ADDRESSES) else {}
     )
     ids = (int(key) for key in chains if key.isascii() and key.isdecimal())
     return [
@@ -201,7 +202,7 @@ def temporary_addresses(
     were before. Every other entry stays, even if the user has written it in the meantime.
     """
     path = folder / ADDRESSES
-    before = path.read_bytes() if path.is_file() else None
+    before = path.read_bytes() if is_present(path) else None
     written = {chain_id: read_addresses(folder, chain_id) for chain_id in chains}
     original = json.loads(decode_text(before)) if before else {}
     for chain_id, addresses in chains.items():
@@ -236,7 +237,7 @@ def temporary_addresses(
 def write_addresses(folder: Path, chain_id: int, addresses: dict[str, Address]) -> None:
     """Replace all of this chain's entries in `addresses.json`."""
     path = folder / ADDRESSES
-    before = path.read_bytes() if path.is_file() else b""
+    before = path.read_bytes() if is_present(path) else b""
     known = json.loads(decode_text(before)) if before else {}
     known[str(chain_id)] = {name: str(address) for name, address in addresses.items()}
     text = json.dumps(known, indent=2) + "\n"

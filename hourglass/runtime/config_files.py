@@ -4,6 +4,7 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from hourglass.common.file_presence import is_present
 from hourglass.errors import ConfigError
 from hourglass.runtime.atomic_files import delete_leftovers, write_atomically
 from hourglass.secrets.files import copy_permissions
@@ -17,9 +18,9 @@ def write_config_file(path: Path, text: str, *, secret: bool = False, like: Path
     """
 
     def inherit_permissions(temporary: Path) -> None:
-        if like is not None and like.exists():
+        if like is not None and is_present(like):
             copy_permissions(temporary, like)
-        elif path.exists():
+        elif is_present(path):
             with suppress(ConfigError):  # the old file belongs to another user
                 copy_permissions(temporary, path, but=stat.S_IRWXO)
 

@@ -18,6 +18,7 @@ from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import PORT
 from hourglass.cli.bus.saved_options import load_options, save_options
+from hourglass.common.file_presence import is_present
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import read_raw_settings
 from hourglass.settings.usage_errors import file_errors, invalid_config_error
@@ -53,7 +54,7 @@ def write_invitation(path: Path, deployment: AvsDeployment) -> None:
 
 def read_network_settings(path: Path, deployment: AvsDeployment) -> dict[str, Any]:
     """Return an existing network file's settings. Raises ConfigError if the file belongs to another network."""
-    settings: Any = (read_raw_settings(path).values if path.exists() else None) or {}
+    settings: Any = (read_raw_settings(path).values if is_present(path) else None) or {}
     chain = settings.get("chain", {}) if isinstance(settings, dict) else None
     placeholder = str(ZERO_ADDRESS)
     own = (placeholder, str(deployment.source.addresses["state_machine"]).lower())
@@ -90,10 +91,10 @@ def prepare_bus_folder(config: AvsConfig, record: Record) -> None:
 
     The first invitation then already has the CA certificate.
     """
-    if config.bus is None or (folder := config.bus.folder) is None or (folder / NODES).exists():
+    if config.bus is None or (folder := config.bus.folder) is None or is_present(folder / NODES):
         return
     # A second CA would invite new operators to a bus that does not exist.
-    if record.avs is not None and not (folder / AUTHORITY).exists():
+    if record.avs is not None and not is_present(folder / AUTHORITY):
         raise invalid_config_error(
             f"{folder / AUTHORITY} is missing, and the AVS is already deployed. Copy that certificate from the bus's "
             f"administrator, or create a new bus with `hourglass bus init {folder}`."

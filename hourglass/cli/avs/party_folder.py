@@ -33,6 +33,7 @@ from hourglass.cli.common.key_files import (
     write_private_file,
 )
 from hourglass.cli.common.node_network import ACCOUNT_FILE
+from hourglass.common.file_presence import is_present
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
 from hourglass.settings.raw_settings import RawSettings
@@ -82,7 +83,7 @@ class OperatorFolder:
 
     def joined_sets(self) -> list[int]:
         """Return the numbers of the AVS's operator sets that the settings already have."""
-        if not self.settings_file.exists():
+        if not is_present(self.settings_file):
             return []
         raw = read_raw_settings(self.settings_file)
         config = (
@@ -110,7 +111,7 @@ class OperatorFolder:
 
         New settings name `operator`, or else a new account.
         """
-        exists = self.settings_file.exists()
+        exists = is_present(self.settings_file)
         joined = self.joined_sets()
         values: Any = self._read() if exists else self._new_settings(given, operator)
         if given.rpc_url:
@@ -143,7 +144,7 @@ class OperatorFolder:
 
     def save(self, values: dict[str, Any], config: AgentConfig, given: Given) -> None:
         """Create the missing keys, and then the settings that name them. Never replaces a key. Raises ConfigError."""
-        exists = self.settings_file.exists()
+        exists = is_present(self.settings_file)
         if exists and values == read_raw_settings(self.settings_file).values:
             return
         with file_errors(self.path):
@@ -169,7 +170,7 @@ class OperatorFolder:
         return KeyConfig(file=self.path / "operator.json", password_file=self._password_file)
 
     def _generate_account(self) -> Address:
-        if (self.path / "operator.json").exists():  # from an interrupted run
+        if is_present(self.path / "operator.json"):  # from an interrupted run
             self._generated = load_account(self._generated_key)
         else:
             key = new_key(KeyType.ecdsa)
@@ -189,9 +190,9 @@ class OperatorFolder:
         return self.path / f"set-{number}.{curve}.json"
 
     def _create_key(self, path: Path, kind: KeyType, key: Account | None = None) -> None:
-        if not self._password_file.exists():
+        if not is_present(self._password_file):
             write_private_file(self._password_file, secrets.token_urlsafe().encode())
-        if not path.exists():
+        if not is_present(path):
             password = read_plaintext_secret(self._password_file)
             write_private_file(path, encrypt_keystore(key or new_key(kind), DEFAULT_FORMAT[kind], password))
 
@@ -246,7 +247,7 @@ def bus_settings(folder: Path, invitation: Invitation) -> dict[str, Any]:
 
 def save_bus_files(folder: Path, invitation: Invitation) -> None:
     """Write the files that `bus_settings` names. Never replaces a key. Raises ConfigError."""
-    if not (folder / "bus.nk").exists():
+    if not is_present(folder / "bus.nk"):
         write_private_file(folder / "bus.nk", f"{new_seed()}\n".encode())
     if invitation.bus and invitation.bus.ca_certificate:
         write_text(folder / "authority.pem", invitation.bus.ca_certificate)
@@ -272,7 +273,7 @@ class PartyFolder:
 
     def read_settings(self) -> dict[str, Any]:
         """Return the existing settings, if any. Raises ConfigError if they belong to another AVS."""
-        if not self.settings_file.exists():
+        if not is_present(self.settings_file):
             return {}
         values: Any = read_raw_settings(self.settings_file).values
         if _is_moving(self.settings_file, values, self.invitation):

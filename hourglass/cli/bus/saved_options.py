@@ -12,6 +12,7 @@ from pydantic import Field, ValidationError
 from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES, MIB
 from hourglass.bus.secured_bus import NODES
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
+from hourglass.common.file_presence import is_present
 from hourglass.runtime.config_files import write_config_file
 from hourglass.settings.types import StrictModel
 from hourglass.settings.usage_errors import file_errors, invalid_config_error, unknown_name_error
@@ -101,13 +102,13 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
     """
     file = folder / FILE
     try:
-        saved = yaml.safe_load(file.read_text("utf-8")) if file.exists() else {}
+        saved = yaml.safe_load(file.read_text("utf-8")) if is_present(file) else {}
         merged = saved | {
             name: _drop_empty_values(value) for name, value in given.items() if value is not None
         }
         if not saved:
             merged = {"listen": LISTEN_AUTO} | merged
-        is_new_bus = not saved and not (folder / NODES).exists()
+        is_new_bus = not saved and not is_present(folder / NODES)
         if merged.get("stream_admins", [] if is_new_bus else None) == []:
             merged["stream_admins"] = [FIRST_AGGREGATOR]
         # A cleared option reverts to its default, because a bus needs at least one host.

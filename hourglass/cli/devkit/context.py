@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 
+from hourglass.common.file_presence import is_present
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.settings.loading import load_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
@@ -300,7 +301,7 @@ def load_settings_by_name(context: str) -> ProjectSettings:
     Raises ConfigError(UNTRUSTED_FILE) if another user owns the file, because the settings name code to run.
     """
     path = SETTINGS_FOLDER / f"{context}.yaml"
-    if path.exists():
+    if is_present(path):
         require_trusted_owner((path,), allow=Path.cwd())
     return load_settings(path, ProjectSettings)
 

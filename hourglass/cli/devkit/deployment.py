@@ -51,6 +51,7 @@ from hourglass.cli.devkit.context import (
 )
 from hourglass.cli.devkit.foundry_scripts import FoundryScripts
 from hourglass.cli.devkit.operator_sets import executors_by_set
+from hourglass.common.file_presence import is_present
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.operations.payer import Payer
@@ -150,7 +151,7 @@ def _salt(file: Path, context: DevkitContext) -> bytes:
     DevKit records no address after a failure, so only the same salt lets a retry find what was paid for. Every other
     deployment must get new contracts, because it would reconfigure those that it finds.
     """
-    if not file.exists():
+    if not is_present(file):
         write_secret(file, secrets.token_hex())
     return keccak(file.read_bytes() + (context.deployed_address(STATE_MACHINE) or b""))
 

@@ -29,6 +29,7 @@ from hourglass.cli.common.key_files import (
     write_private_file,
 )
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.common.file_presence import is_present
 from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import parse_keystore_json
 from hourglass.reasons import Reason
@@ -270,7 +271,7 @@ async def change(
     def password(confirm: bool = False) -> str:
         return _read_password(password_file, no_password, keystore, confirm)
 
-    if keystore.exists():
+    if is_present(keystore):
         _, key = read_key(keystore, password)
     else:
         key = new_key(KeyType.bn254)

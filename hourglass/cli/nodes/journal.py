@@ -12,6 +12,7 @@ from hourglass.cli.common.arguments import parse_address_argument, read_file
 from hourglass.cli.common.key_files import write_private_file
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
+from hourglass.common.file_presence import is_present
 from hourglass.common.timestamps import MAX_TIMESTAMP, format_timestamp
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -110,7 +111,7 @@ def _require_journal(journal: Path) -> None:
 
     Opening a missing journal would create an empty one, which would look like an operator that has signed nothing.
     """
-    if not journal.exists():
+    if not is_present(journal):
         raise invalid_config_error(f"There is no journal at {journal}.")
     with journal.open("rb") as opened:
         if opened.read(len(SQLITE_HEADER)) != SQLITE_HEADER:

@@ -25,6 +25,7 @@ from hourglass.cli.common.output import Format, print_wrapped
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.operators.score_rows import format_missed_attempt, format_score_table, score_to_json
+from hourglass.common.file_presence import is_present
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus import read_participation
@@ -98,7 +99,7 @@ async def score(
     set_up_lazy_logs(logging.ERROR)
     network = context.network
     operator_address = None if operator is None else resolve_operator(operator, network.names)
-    files = [*(from_ or ()), *([record] if record is not None and record.exists() else ())]
+    files = [*(from_ or ()), *([record] if record is not None and is_present(record) else ())]
     saved = merge_records(*(read_file(path, decode_record, RECORD_DESCRIPTION) for path in files))
     with show_progress("Reading the chain and the bus"):
         workflow = None if workflow_id is None else (workflow_id, creator)
