@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import stat
 import subprocess
 from pathlib import Path
@@ -107,25 +108,38 @@ def test_init_installs_nothing_where_the_command_is_there(project: Project) -> N
 
 def test_init_that_cannot_install_says_so(project: Project) -> None:
     (project.folder / "bin").mkdir()
-    python = project.folder / "bin" / "python3"
+    python = project.folder / "bin" / "python3.14"
     python.write_text("#!/bin/sh\nexit 1\n", "utf-8")
     python.chmod(0o755)
     finished = project.run("init", "", HOURGLASS="", PATH=f"{python.parent}:/usr/bin:/bin")
     assert finished.returncode == 1
-    assert "Install Python 3.11" in finished.stderr
+    assert "Install Python 3.14" in finished.stderr
+
+
+def test_init_creates_no_environment_from_an_old_python(project: Project) -> None:
+    (folder := project.folder / "bin").mkdir()
+    for program in ("chmod", "dirname", "mkdir"):
+        (folder / program).symlink_to(shutil.which(program) or program)
+    python = folder / "python3"
+    python.write_text('#!/bin/sh\n[ "$1" = -m ] && mkdir -p .venv/bin\n', "utf-8")
+    python.chmod(0o755)
+    finished = project.run("init", "", HOURGLASS="", PATH=str(folder))
+    assert finished.returncode == 1
+    assert "Install Python 3.14" in finished.stderr
+    assert not (project.folder / ".venv" / "bin").exists()
 
 
 def test_devkits_first_commit_has_nothing_that_was_installed(project: Project) -> None:
     """DevKit replaces the template's .gitignore by its own after `init`, and commits the rest."""
     (project.folder / "bin").mkdir()
-    python = project.folder / "bin" / "python3"
+    python = project.folder / "bin" / "python3.14"
     python.write_text("#!/bin/sh\nmkdir -p .venv/bin && cp /bin/true .venv/bin/pip\n", "utf-8")
     python.chmod(0o755)
     finished = project.run("init", "", HOURGLASS="", PATH=f"{python.parent}:/usr/bin:/bin")
     assert finished.returncode == 0, finished.stderr
     assert (project.folder / ".venv" / "bin" / "pip").exists()
     for folder in (project.folder, project.folder / "tests"):
-        (folder / "__pycache__" / "workflow.cpython-311.pyc").write_bytes(b"")
+        (folder / "__pycache__" / "workflow.cpython-314.pyc").write_bytes(b"")
     (project.folder / ".gitignore").write_text("/bin/\n.env\n", "utf-8")
     git(project.folder, "init", "-q")
     git(project.folder, "add", ".")
