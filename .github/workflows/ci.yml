@@ -24,10 +24,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: "22"
+          node-version: "26"
       - uses: actions/setup-go@v6
         with:
           go-version-file: tests/amsterdam/node/go.mod
@@ -64,10 +64,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: "22"
+          node-version: "26"
       - run: make demo
       # Without CI, a test that needs Linux or x86-64 is skipped with its reason.
       - run: env -u CI PATIENCE=2 make test
