@@ -2,12 +2,12 @@
 #
 #     docker build -f deploy/Dockerfile --target agent -t hourglass-agent .
 #
-# BASE is any Debian image with Python ≥ 3.11. BUILDER also needs venv and strip. Without registry access,
+# BASE is any Debian image with Python ≥ 3.14. BUILDER also needs venv and strip. Without registry access,
 # `deploy/build-images` creates both images and downloads the Python packages. Either way, the lock file determines what
 # is installed.
-ARG BASE=python:3.11-slim-bookworm
-ARG BUILDER=python:3.11-bookworm
-ARG NODE=node:22-bookworm-slim
+ARG BASE=python:3.14-slim-bookworm
+ARG BUILDER=python:3.14-bookworm
+ARG NODE=node:26-bookworm-slim
 
 FROM ${BASE} AS base
 RUN command -v tini || (apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*)

@@ -4,6 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from support.folders import ROOT
 
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
 
@@ -30,6 +31,24 @@ def test_agent_in_the_image_compiles_no_module_when_it_starts() -> None:
     loaded = [line for line in done.stderr.splitlines() if line.startswith("# code object from")]
     assert loaded
     assert [line for line in loaded if ".pyc" not in line] == []
+
+
+@pytest.mark.usefixtures("images")
+def test_python_in_the_image_trusts_the_systems_certificate_authorities() -> None:
+    script = (
+        "import ssl; context = ssl.create_default_context; "
+        "system = context(cafile='/etc/ssl/certs/ca-certificates.crt').get_ca_certs(); "
+        "assert system and context().get_ca_certs() == system"
+    )
+    command = ["docker", "run", "--rm", "--entrypoint", "python3", "hourglass-agent", "-c", script]
+    subprocess.run(command, check=True)
+
+
+@pytest.mark.usefixtures("images")
+def test_image_runs_the_projects_python() -> None:
+    version = (ROOT / ".python-version").read_text("utf-8").strip()
+    command = ["docker", "run", "--rm", "--entrypoint", "python3", "hourglass-agent", "--version"]
+    assert subprocess.check_output(command, text=True).startswith(f"Python {version}.")
 
 
 @pytest.mark.usefixtures("images")

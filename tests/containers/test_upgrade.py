@@ -1,6 +1,8 @@
 """A rolling upgrade that replaces every node while a continuous phase runs."""
 
 import asyncio
+import re
+import subprocess
 import time
 from collections.abc import Callable
 
@@ -8,6 +10,7 @@ import pytest
 from containers.conftest import FIGURE
 from containers.hosts import AGGREGATORS, OPERATORS, Hosts
 from containers.workflows.watch import STOP_FILE
+from support.folders import ROOT
 from support.nodes.network_driver import NetworkDriver
 
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -24,10 +27,25 @@ def release(previous: str) -> str:
     return previous
 
 
+def documented_python(commit: str) -> str:
+    """Return the Python version of the base image that a commit's Dockerfile names."""
+    dockerfile = subprocess.check_output(["git", "show", f"{commit}:deploy/Dockerfile"], cwd=ROOT, text=True)
+    (version,) = re.findall(r"^ARG BASE=python:([\d.]+)", dockerfile, re.MULTILINE)
+    return str(version)
+
+
+def running_pythons(hosts: Hosts, nodes: tuple[str, ...]) -> set[str]:
+    """Return the Python versions in the nodes' containers."""
+    script = "import sysconfig; print(sysconfig.get_python_version())"
+    return {hosts.run_in(name, "python3", "-IS", "-c", script)[1].strip() for name in nodes}
+
+
 async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
     hosts: Hosts, driver: NetworkDriver, record_property: Callable[[str, object], None]
 ) -> None:
     nodes = (*AGGREGATORS, *OPERATORS)
+    previous_commit = (ROOT / "deploy" / "previous-release").read_text("utf-8").strip()
+    assert running_pythons(hosts, nodes) == {documented_python(previous_commit)}
     execution = await driver.execute(WATCH)
     await driver.until_active(execution, 0)
     began = time.monotonic()
@@ -44,3 +62,4 @@ async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
     assert series.stopped
     assert series.count > 1
     assert series.missed == (), hosts.logs()
+    assert running_pythons(hosts, nodes) == {(ROOT / ".python-version").read_text("utf-8").strip()}

@@ -18,7 +18,7 @@ from support.waiting import TIMEOUT_S, eventually_blocking
 HERE = Path(__file__).parent
 CLUSTER_TIMEOUT_S = 2.5 * TIMEOUT_S
 AGENT_IMAGE = "hourglass-agent:latest"
-OWN_BASE, PUBLIC_BASE = "hourglass-base:bookworm", "python:3.11-slim-bookworm"
+OWN_BASE, PUBLIC_BASE = "hourglass-base:3.14-bookworm", "python:3.14-slim-bookworm"
 """deploy/build-images leaves one of these images, depending on whether it can reach a registry."""
 SERVICES = ("nats-1", "aggregator-1", "author", "cluster")
 CHART = "/chart/hourglass.tgz"
