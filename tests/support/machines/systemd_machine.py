@@ -16,7 +16,8 @@ from support.waiting import eventually_blocking
 
 UNITS = ROOT / "deploy" / "systemd"
 QUICKSTART = ROOT / "docs" / "operators.md"
-MANUAL = (QUICKSTART, ROOT / "docs" / "operators" / "systemd.md")
+SYSTEMD_GUIDE = ROOT / "docs" / "operators" / "systemd.md"
+MANUAL = (QUICKSTART, SYSTEMD_GUIDE)
 COMMAND = """\
 #!/opt/hourglass/bin/python3
 import sys
@@ -140,7 +141,7 @@ def booted_with_checkout() -> Iterator[Machine]:
     with TemporaryDirectory() as folder, booted(Path("/"), _files(Path(folder))) as machine:
         # Commands that run as a service's user must reach a Python in a home directory too.
         machine.run("chmod", "o+x", *map(str, Path(sys.base_prefix).parents))
-        machine.run("sh", "-ec", manual_commands("ln -sf"))
+        machine.run("sh", "-ec", manual_commands("ln -sf /opt/hourglass/"))
         machine.run("systemd-sysusers")
         machine.run("systemd-tmpfiles", "--create", "hourglass.conf")
         yield machine
