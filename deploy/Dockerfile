@@ -37,7 +37,9 @@ ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ROOT_USER_ACTION=igno
 WORKDIR /build
 COPY requirements/build.txt requirements/run.txt requirements/wasm.txt requirements/client.tx[t] deploy/wheelhous[e] wheelhouse/
 # Remove files that only compilers and tests need, which are half of the packages' size. mclbn256 is a 21 MB module of
-# hexadecimal, so keep only its compiled form. These layers precede the project's code, which changes more often.
+# hexadecimal, so keep only its compiled form. Python never frees a compiled module's strings that consist of letters
+# and digits, so the hexadecimal gets a leading space, which `fromhex` ignores.
+# These layers precede the project's code, which changes more often.
 # client.txt adds WebSocket and IPC support; older releases lack that file. wasm.txt adds the fallback BLS library on
 # x86-64 too, where mclbn256 does not load if /tmp is read-only or noexec.
 RUN python3 -m venv /opt/hourglass \
@@ -49,7 +51,8 @@ RUN python3 -m venv /opt/hourglass \
  && cd /opt/hourglass/lib/python3*/site-packages \
  && find . -depth \( -name tests -o -name SelfTest -o -name '*.c' -o -name '*.h' -o -name '*.py[xid]' -o -name '*.pxd' \) -exec rm -rf {} + \
  && find . -name '*.so' -exec strip --strip-unneeded {} + \
- && if [ -d mclbn256 ]; then mv mclbn256/__pycache__/mclbn256.*.pyc mclbn256/mclbn256.pyc && rm mclbn256/mclbn256.py; fi
+ && if [ -d mclbn256 ]; then sed -i "s/bytes.fromhex('/& /" mclbn256/mclbn256.py \
+    && python3 -m compileall -q -b mclbn256/mclbn256.py && rm mclbn256/mclbn256.py mclbn256/__pycache__/mclbn256.*; fi
 COPY --from=mcl-wasm /npm/node_modules/mcl-wasm /opt/hourglass/node_modules/mcl-wasm
 COPY pyproject.toml README.md LICENSE ./
 COPY examples examples
