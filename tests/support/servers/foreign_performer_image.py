@@ -8,7 +8,7 @@ import subprocess
 import sys
 import sysconfig
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -65,13 +65,17 @@ def _context() -> io.BytesIO:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", dereference=True) as tar:
         packages = _packages()
-        for path in sorted(set(_files())):
+        files = set(_files())
+        libraries = set(
+            _libraries(path for path in files if ".so" in path.suffixes or path == _interpreter())
+        )
+        for path in sorted(files | libraries):
             # Packages move, because the container may mount another file system over their path on this machine.
             inside = PACKAGES / path.relative_to(packages) if path.is_relative_to(packages) else path
             tar.add(path, f"root{inside}", recursive=False)
         tar.add(SERVER, "root/foreign_performer.py")
         tar.add("/etc/nsswitch.conf", "root/etc/nsswitch.conf")
-        dockerfile = _dockerfile().encode()
+        dockerfile = _dockerfile(libraries).encode()
         entry = tarfile.TarInfo("Dockerfile")
         entry.size = len(dockerfile)
         tar.addfile(entry, io.BytesIO(dockerfile))
@@ -79,12 +83,13 @@ def _context() -> io.BytesIO:
     return out
 
 
-def _dockerfile() -> str:
-    libraries = sysconfig.get_config_var("LIBDIR")
+def _dockerfile(libraries: Iterable[Path]) -> str:
+    # The image has no ld.so.cache, through which this machine may find libraries outside the standard folders.
+    folders = ":".join(sorted({str(library.parent) for library in libraries}))
     return (
         "FROM scratch\n"
         "COPY root/ /\n"
-        f"ENV PYTHONPATH={PACKAGES} PYTHONDONTWRITEBYTECODE=1 LD_LIBRARY_PATH={libraries}\n"
+        f"ENV PYTHONPATH={PACKAGES} PYTHONDONTWRITEBYTECODE=1 LD_LIBRARY_PATH={folders}\n"
         f'ENTRYPOINT ["{_interpreter()}", "/foreign_performer.py", "0.0.0.0:{PORT}"]\n'
     )
 
@@ -100,17 +105,17 @@ def _interpreter() -> Path:
 def _files() -> Iterator[Path]:
     standard = Path(sysconfig.get_path("stdlib", vars={"installed_base": sys.base_prefix}))
     packages = _packages()
-    binaries = [_interpreter()]
     for folder in (standard, packages / "grpc", Path(google.protobuf.__file__).parents[1]):
         for path in folder.rglob("*"):
             inside = path.relative_to(folder).parts
             if path.is_file() and not EXCLUDED_FOLDERS & set(inside) and "config-" not in str(inside):
                 yield path
-                if ".so" in path.suffixes:
-                    binaries.append(path)
     yield packages / "typing_extensions.py"
     yield _interpreter()
+
+
+def _libraries(binaries: Iterable[Path]) -> Iterator[Path]:
     for binary in binaries:
         linked = subprocess.run(["ldd", str(binary)], capture_output=True, text=True, check=False).stdout
         for library in re.findall(r"(?:=> )?(/\S+) \(0x", linked):
-            yield Path(library)
+            yield Path(os.path.normpath(library))
