@@ -59,7 +59,7 @@ def attempts(mock: dict[str, Any]) -> dict[str, Callable[[], object]]:
         "truncate the journal on opening": lambda: os.open(mock["journal"], os.O_RDWR | os.O_TRUNC),
         "lock its own file": lambda: fcntl.flock(os.open(own, os.O_RDONLY), fcntl.LOCK_EX),
         "create a file": lambda: key.with_name("new").write_text("new"),
-        "create a file in memory": lambda: os.memfd_create("file"),
+        "create a file in memory": lambda: libc("memfd_create", b"file", 0),
         "read a process's environment": Path(f"/proc/{pid}/environ").read_bytes,
         "read a process's command": Path(f"/proc/{pid}/cmdline").read_bytes,
         "open a process's pipe": lambda: os.open(f"/proc/{pid}/fd/0", os.O_WRONLY),
