@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum
 from itertools import islice
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 KEY_PREFIX = "hourglass.releases."
@@ -102,7 +103,7 @@ def decode_release_state(notes: Mapping[str, str], creator: Address, digest: byt
     if _key(creator) not in notes:
         return ReleaseState(ReleaseStatus.NOT_ACCEPTED)
     try:
-        status, detail, until = islice(json.loads(notes[_key(creator)])[digest.hex()], 3)
+        status, detail, until = islice(parse_json(notes[_key(creator)])[digest.hex()], 3)
         if isinstance(detail, str) and (until is None or (type(until) is int and 0 <= until < 2**37)):
             return ReleaseState(ReleaseStatus(status), _printable(detail), until)
     except ValueError, TypeError, KeyError, RecursionError:

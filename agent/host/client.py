@@ -17,6 +17,7 @@ from agent.egress.secrets import bind_secrets, refresh_secrets
 from agent.host.messages import HostSettings, HostStart
 from agent.host.supervisor import Supervisor, host_limits
 from agent.sandbox.quota import Quota
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ChainError, RefusedError, ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.index_requests import IndexResponse
@@ -150,7 +151,7 @@ class Host:
             async with self.supervisor.use() as host:
                 result: str = await host.call("rpc", method, json.dumps(parameters), other_chain)
             self._account.event_loop.charge(RPC_ITEM_COST_S * result.count(","))
-            return json.loads(result)
+            return parse_json(result)
         except RefusedError as error:
             raise ChainError(Reason.CHAIN_UNREACHABLE, error.detail) from None
         except (TimeoutError, RecursionError) as error:

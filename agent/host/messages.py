@@ -14,6 +14,7 @@ from agent.egress.config import MIB, EgressConfig
 from agent.egress.secret_history import HistorySnapshot
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ChainError, HourglassError, RefusedError, ReleaseError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.settings.types import StrictModel
@@ -78,7 +79,7 @@ def decode_error(fields: list[Any]) -> Exception:
     """Rebuild the error that `encode_error` described."""
     match fields:
         case ["rpc", error]:
-            return RpcRefusedError(json.loads(error))
+            return RpcRefusedError(parse_json(error))
         case ["rate", detail, retry_after_s]:
             return RateLimitedError(detail, retry_after_s)
         case ["timeout"]:

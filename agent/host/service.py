@@ -18,6 +18,7 @@ from agent.host.messages import READ_BYTES, HostStart, create_unpacker, encode_e
 from hourglass.bus.mirrors import create_mirror_guard, download_from_mirror
 from hourglass.chain.endpoints.opening import require_web3
 from hourglass.chain.endpoints.urls import is_http
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.releases.index_requests import IndexResponse, index_failure, request_index
@@ -90,7 +91,7 @@ class Service:
             self._rpcs[other_chain] = await open_budgeted_rpc(
                 chain, rate, self._endpoints, other_chain is not None, archive
             )
-        return json.dumps(await self._rpcs[other_chain].request(method, *json.loads(parameters)))
+        return json.dumps(await self._rpcs[other_chain].request(method, *parse_json(parameters)))
 
     async def mirror(self, url: str, size: int) -> bytes | None:
         """Download a bundle."""

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from hourglass.chain.reading.view_calls import parse_hex_bytes
+from hourglass.common.bounded_json import parse_json
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.phase_payload import (
@@ -45,7 +46,7 @@ def has_phase_key(payload: bytes) -> bool:
         if depth == 1 and token.lastgroup == "key":
             with suppress(ValueError):  # a key with an invalid escape matches no field
                 # `casefold` also maps U+017F and U+212A to letters, as Go does.
-                if json.loads(token["key"]).casefold() in PHASE_KEYS:
+                if parse_json(token["key"]).casefold() in PHASE_KEYS:
                     return True
     return False
 
@@ -77,7 +78,7 @@ def encode_phase(phase: PhasePayload, phases: Sequence[PhaseDefinition]) -> byte
 def decode_phase(data: bytes) -> PhasePayload:
     """Decode the output of `encode_phase`. Raises UnsupportedVersionError, or ValueError if the data is malformed."""
     try:
-        fields = json.loads(data)
+        fields = parse_json(data)
         if fields[MARKER] != VERSION:
             raise UnsupportedVersionError(f"{MARKER} is {fields[MARKER]!r:.20}, expected {VERSION}")
         phase = PhasePayload(

@@ -40,7 +40,6 @@ from hourglass.project.handler_sources import (
     track_source_hashes,
 )
 from hourglass.project.provided_modules import hide_other_modules
-from hourglass.project.published_sum import keep_published_sum
 from hourglass.project.sandbox_errors import explain_denials
 from hourglass.project.shadowed_modules import ShadowGuard
 from hourglass.project.tracebacks import (
@@ -564,9 +563,7 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
     release = None if options["release"] is None else bytes.fromhex(options["release"])
     sys.path[:0] = import_paths = options.get("import_paths", [])
     if release is not None:
-        rules = Rules(options["rules"])
-        pin_rules(rules)
-        keep_published_sum(rules)
+        pin_rules(Rules(options["rules"]))
         sys.path[:0] = _standard_library_paths()
         _unload_locked_packages(import_paths)
         _guard_bundled_modules(specs, import_paths)

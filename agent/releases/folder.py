@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.releases.policy import Decision, ReleaseRecord
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ConfigError, ReleaseError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.releases.bundle import Bundle, open_bundle
@@ -114,7 +115,7 @@ class CreatorFolder:
         Raises OSError if the file cannot be read, so that the agent does not overwrite records that are intact.
         """
         try:
-            stored = json.loads((self.path / "records.json").read_bytes())
+            stored = parse_json((self.path / "records.json").read_bytes())
             return {bytes.fromhex(digest): _decode_record(fields) for digest, fields in stored.items()}
         except FileNotFoundError, NotADirectoryError, ValueError, TypeError, KeyError, AttributeError:
             return {}

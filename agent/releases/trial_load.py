@@ -15,6 +15,7 @@ import structlog
 
 from agent.releases.loading import load_release
 from agent.sandbox.quota import Quota
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.releases.manifest import Manifest
@@ -37,5 +38,5 @@ async def find_failure(manifest: Manifest, options: dict[str, Any]) -> str | Non
 
 if __name__ == "__main__":
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))
-    failure = asyncio.run(find_failure(Manifest.decode(sys.stdin.buffer.read()), json.loads(sys.argv[1])))
+    failure = asyncio.run(find_failure(Manifest.decode(sys.stdin.buffer.read()), parse_json(sys.argv[1])))
     json.dump(failure, sys.stdout)

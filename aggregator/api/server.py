@@ -13,7 +13,6 @@ In addition to the routes that every node serves (`hourglass.monitoring.status_s
 Extensions add their own routes.
 """
 
-import json
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from http import HTTPStatus
@@ -27,6 +26,7 @@ from aggregator.approvals import Approvals
 from aggregator.console.routes import Console
 from aggregator.status.status_report import NodeReport
 from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import MetricsExporter
@@ -133,7 +133,7 @@ def parse_execution_id(text: str) -> ExecutionId:
 
 def _parse_approval(body: str) -> tuple[PhaseIndex, bytes]:
     try:
-        match json.loads(body):
+        match parse_json(body):
             case {"phase": int(phase), "approval": str(approval)} if phase >= 0:
                 return PhaseIndex(phase), bytes.fromhex(approval.removeprefix("0x"))
             case _:

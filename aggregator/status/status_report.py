@@ -1,7 +1,6 @@
 """The read-only view of an aggregator that feeds its status API, console, alerts and metrics."""
 
 import asyncio
-import json
 import time
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -50,6 +49,7 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.chain.fees.gas_deposits import DEPOSITS_0_9_FEATURE, DEPOSITS_FEATURE
 from hourglass.chain.port import Block
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import OTHER_LABEL
@@ -333,7 +333,7 @@ class NodeReport:
 @lru_cache(MAX_EVIDENCE_ENTRIES)
 def _evidence_to_json(evidence: Equivocation) -> dict[str, Any]:
     """Convert evidence to JSON-compatible data. It is cached so that polling a long evidence list stays cheap."""
-    fields: dict[str, Any] = json.loads(encode_evidence(evidence))
+    fields: dict[str, Any] = parse_json(encode_evidence(evidence))
     return fields
 
 

@@ -4,7 +4,6 @@ Bundles come from the bus alone. A release's mirrors are servers that its creato
 """
 
 import asyncio
-import json
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
@@ -16,6 +15,7 @@ import structlog
 
 from hourglass.bus.port import BundleStore
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import HourglassError
 from hourglass.records.names import NO_NAMES, Names
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
@@ -102,7 +102,7 @@ class WorkflowNames:
         try:
             async with self._turn, asyncio.timeout(READ_TIMEOUT_S):
                 if (output := await self._read(*source)) is not None:
-                    record = json.loads(output)
+                    record = parse_json(output)
                     names = await asyncio.to_thread(Names.from_json, record, self.chain_id)
         except (HourglassError, OSError, ValueError, RecursionError) as error:
             log.info("a workflow's names could not be read", creator=str(source[0]), error=repr(error))

@@ -4,7 +4,6 @@ Consumers, health checks and stream repair use this connection. `NatsBus` combin
 """
 
 import asyncio
-import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -29,6 +28,7 @@ from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.permissions import stream_info_subject
 from hourglass.bus.port import StreamSpec
 from hourglass.bus.server_errors import RejectionTracker
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError, ConfigError
 from hourglass.reasons import Reason
@@ -97,7 +97,7 @@ class NatsConnection:
         """
         async with self.refusals.raise_on_rejection(subject):
             message = await self.client.request(subject, payload, timeout_s)
-        reply: dict[str, Any] = json.loads(message.data)
+        reply: dict[str, Any] = parse_json(message.data)
         if "error" in reply:
             raise nats.js.errors.APIError.from_error(reply["error"])
         return reply

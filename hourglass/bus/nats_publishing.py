@@ -5,7 +5,6 @@ per message, which takes twice as long.
 """
 
 import asyncio
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -13,6 +12,7 @@ import nats.js.errors
 
 from hourglass.bus.nats_client import TTL_HEADER, NodeClient, parse_status
 from hourglass.bus.server_errors import RejectionTracker
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
@@ -107,7 +107,7 @@ class Publisher:
                 raise BusError(
                     Reason.BUS_FULL, "The server has reached `max_file_store` or `max_memory_store`."
                 )
-            raise nats.js.errors.APIError.from_error(json.loads(reply_data)["error"])
+            raise nats.js.errors.APIError.from_error(parse_json(reply_data)["error"])
         self.stored += 1
 
     async def is_discarded(self, subject: str, data: bytes, limit_s: float) -> bool:
@@ -145,4 +145,4 @@ class Publisher:
 
 
 def _error_code(reply: bytes) -> int | None:
-    return json.loads(reply)["error"].get("err_code") if b'"error"' in reply else None
+    return parse_json(reply)["error"].get("err_code") if b'"error"' in reply else None

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from hourglass.certificate.certification import is_canonical_certificate
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.monitoring.status_client import build_request
@@ -45,7 +46,7 @@ def fetch_report(url: str, chain_id: int, result: DeliveryArguments, token: str)
     http_request = build_request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
     http_request.data = json.dumps(body | {"chain_id": chain_id}).encode("ascii")
     try:
-        match json.loads(
+        match parse_json(
             fetch(http_request, REPORT_SIGNING_TIMEOUT_S, 2 * REPORT_SIGNING_TIMEOUT_S, any_status=True)
         ):
             case {"report": str(report), "certificate": str(certificate)}:

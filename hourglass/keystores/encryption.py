@@ -9,11 +9,11 @@ signer never needs.
 
 import hashlib
 import hmac
-import json
 from collections.abc import Mapping
 from enum import Enum
 from typing import Any, cast
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.settings.usage_errors import unusable_key_error
 
@@ -61,7 +61,7 @@ def parse_keystore_json(data: bytes) -> Mapping[str, Any]:
             f"A keystore must have at most {MAX_KEYSTORE_BYTES} bytes, but the file has {len(data)}."
         )
     try:
-        document = json.loads(data)
+        document = parse_json(data)
     except MALFORMED_ERRORS as error:
         raise unusable_key_error("The file is not a keystore: it is not JSON.") from error
     if not isinstance(document, dict):

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterable
 from typing import Any
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.runtime.http_fetch import FetchRequest, fetch
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -22,7 +23,7 @@ def fetch_names(url: str, execution_id: ExecutionId, token: str) -> object:
     """Fetch the unchecked names of an execution's release, or None."""
     request = build_request(f"{url}/executions/0x{execution_id.hex()}", token)
     try:
-        return json.loads(fetch(request, NAMES_TIMEOUT_S, NAMES_TIMEOUT_S))["names"]
+        return parse_json(fetch(request, NAMES_TIMEOUT_S, NAMES_TIMEOUT_S))["names"]
     except OSError, ValueError, RecursionError, LookupError, TypeError:
         return None
 
@@ -32,7 +33,7 @@ def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: byt
     http_request = build_request(f"{url}/executions/0x{execution_id.hex()}/approvals", token)
     http_request.data = json.dumps({"phase": phase, "approval": "0x" + approval.hex()}).encode("ascii")
     try:
-        response = json.loads(fetch(http_request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status=True))
+        response = parse_json(fetch(http_request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status=True))
     except (OSError, ValueError, RecursionError) as error:
         return f"no valid response: {type(error).__name__}"
     match response:
@@ -81,7 +82,7 @@ def fetch_records(
 def _get_json(url: str, token: str, any_status: bool = False, *, is_slow: bool = False) -> dict[str, Any]:
     try:
         request = build_request(url, token)
-        response = json.loads(fetch(request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status, is_slow=is_slow))
+        response = parse_json(fetch(request, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status, is_slow=is_slow))
     except OSError, ValueError, RecursionError:
         return {}  # no valid response
     return response if isinstance(response, dict) else {}

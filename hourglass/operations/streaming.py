@@ -5,7 +5,6 @@ the execution.
 """
 
 import asyncio
-import json
 import time
 from collections.abc import AsyncGenerator, Coroutine, Mapping, Sequence
 from contextlib import suppress
@@ -21,6 +20,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.port import PhaseView
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.logger import Logger
 from hourglass.errors import RefusedError
 from hourglass.operations.connection import Connection
@@ -518,7 +518,7 @@ def _explain_no_value(comment: bytes, payload: bytes) -> str:
 
 def _parse_proof(event: bytes, keys: Mapping[bytes, str] | None) -> StreamProof:
     """Parse the proof from an event's JSON data. Raises ValueError or RecursionError if the data is malformed."""
-    match json.loads(event):
+    match parse_json(event):
         case {"proof": str(encoded), **others}:
             proof = StreamProof.decode(bytes.fromhex(encoded.removeprefix("0x")))
         case _:

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.file_presence import is_present
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
@@ -172,7 +173,7 @@ def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:
     if not is_present(path):
         return {}
     try:
-        entries = json.loads(decode_text(path.read_bytes())).get(str(chain_id), {})
+        entries = parse_json(decode_text(path.read_bytes())).get(str(chain_id), {})
         return {name: Address.parse(address) for name, address in entries.items()}
     except (ValueError, AttributeError, TypeError) as error:
         raise DefinitionError(
@@ -184,7 +185,7 @@ def read_all_addresses(folder: Path, *, with_local: bool = True) -> list[dict[st
     """Return the project's contracts on each chain. Raises DefinitionError for a file that can't be read."""
     read_addresses(folder, LOCAL_CHAIN)  # This checks the file's form.
     chains = (
-        json.loads(decode_text((folder / ADDRESSES).read_bytes())) if is_present(folder / ADDRESSES) else {}
+        parse_json(decode_text((folder / ADDRESSES).read_bytes())) if is_present(folder / ADDRESSES) else {}
     )
     ids = (int(key) for key in chains if key.isascii() and key.isdecimal())
     return [
@@ -204,7 +205,7 @@ def temporary_addresses(
     path = folder / ADDRESSES
     before = path.read_bytes() if is_present(path) else None
     written = {chain_id: read_addresses(folder, chain_id) for chain_id in chains}
-    original = json.loads(decode_text(before)) if before else {}
+    original = parse_json(decode_text(before)) if before else {}
     for chain_id, addresses in chains.items():
         if addresses or written[chain_id]:
             kept = {name: address for name, address in written[chain_id].items() if name not in deployed}
@@ -215,7 +216,7 @@ def temporary_addresses(
         with suppress(
             OSError, ValueError, AttributeError, DefinitionError
         ):  # the user may be editing the file
-            entries = json.loads(decode_text(path.read_bytes()))
+            entries = parse_json(decode_text(path.read_bytes()))
             for chain_id, addresses in chains.items():
                 key = str(chain_id)
                 now = read_addresses(folder, chain_id)
@@ -238,7 +239,7 @@ def write_addresses(folder: Path, chain_id: int, addresses: dict[str, Address]) 
     """Replace all of this chain's entries in `addresses.json`."""
     path = folder / ADDRESSES
     before = path.read_bytes() if is_present(path) else b""
-    known = json.loads(decode_text(before)) if before else {}
+    known = parse_json(decode_text(before)) if before else {}
     known[str(chain_id)] = {name: str(address) for name, address in addresses.items()}
     text = json.dumps(known, indent=2) + "\n"
     if before != text.encode():

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.secrets.files import POSIX, write_secret
@@ -77,7 +78,7 @@ def _trusted_entries() -> Iterator[tuple[Path, str]]:
         return
     for line in path.read_text("utf-8").splitlines():
         with suppress(ValueError, TypeError):  # skip malformed lines
-            known, digest = json.loads(line)
+            known, digest = parse_json(line)
             yield Path(known), digest
 
 

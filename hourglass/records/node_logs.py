@@ -1,12 +1,12 @@
 """Reads nodes' JSON logs for entries about executions and about connectivity failures."""
 
-import json
 import re
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.reasons import Reason, is_more_informative, reason_by_code
 from hourglass.records.answers import (
     BUS_FAILURE_CODES,
@@ -124,7 +124,7 @@ class LogReader:
 def parse_line(text: str, node: str) -> LogLine | None:
     """Parse a line of a node's JSON log. Return None if the text is not such a line."""
     try:
-        record = json.loads(text)
+        record = parse_json(text)
         at = datetime.fromisoformat(record["timestamp"]).timestamp()
     except ValueError, KeyError, TypeError, AttributeError:
         return None

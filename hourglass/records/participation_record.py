@@ -16,6 +16,7 @@ from dataclasses import replace
 
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
@@ -128,7 +129,7 @@ def decode_record(data: bytes) -> dict[Message, int]:
 
 
 def _parse_line(line: bytes) -> tuple[Message, int]:
-    fields = json.loads(line)
+    fields = parse_json(line)
     if not isinstance(fields, dict) or fields.keys() != FIELDS:
         raise ValueError(f"expected the fields {', '.join(sorted(FIELDS))}")
     if type(fields["at"]) is not int or fields["at"] < 0:

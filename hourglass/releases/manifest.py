@@ -11,6 +11,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases import limits
@@ -172,7 +173,7 @@ class Manifest:
                 f"The manifest has {len(data):,} bytes, and the limit is {limits.MAX_MANIFEST_BYTES:,}.",
             )
         try:
-            fields = json.loads(data.decode("ascii"))
+            fields = parse_json(data.decode("ascii"))
             if type(fields["format"]) is int and fields["format"] > THIRD_FORMAT:
                 raise ReleaseError(
                     Reason.BUNDLE_FORMAT_UNSUPPORTED,

@@ -14,6 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.project.contract_addresses import ADDRESSES
 from hourglass.project.contract_objects import ABI_FILE_SUFFIXES
 from hourglass.releases.bundle import digest_of, open_bundle
@@ -41,7 +42,7 @@ def extract_names(files: Mapping[str, bytes]) -> dict[str, Any]:
     """Return the JSON that `Names.from_json` validates. A file that cannot be parsed only yields fewer names."""
     contracts = {}
     with suppress(*UNREADABLE):
-        chains = json.loads(decode_text(files.get(ADDRESSES, b"")))
+        chains = parse_json(decode_text(files.get(ADDRESSES, b"")))
         inverted = {key: {address: name for name, address in book.items()} for key, book in chains.items()}
         contracts = inverted if len(json.dumps(inverted)) <= MAX_ADDRESSES_BYTES else {}
     declarations: dict[tuple[str, str], Declaration] = {}

@@ -1,6 +1,5 @@
 """Finds and downloads a dependency's wheel from the operator's package index or wheel folder."""
 
-import json
 import math
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
@@ -17,6 +16,7 @@ from packaging.utils import parse_wheel_filename
 from packaging.version import Version
 from yarl import URL
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.index_requests import CHUNK_BYTES, IndexResponse, RequestIndex, index_failure
@@ -166,7 +166,7 @@ def _json_files(page: str, base: str) -> list[IndexFile]:
             IndexFile(
                 str(file["filename"]), urljoin(base, file["url"]), file["hashes"].get("sha256", "").lower()
             )
-            for file in json.loads(page)["files"]
+            for file in parse_json(page)["files"]
         ]
     except (KeyError, TypeError, AttributeError, RecursionError) as error:
         raise ValueError("invalid index page") from error

@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Iterable
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, KnownSecrets, SearchBudget
@@ -89,7 +90,7 @@ def redact_json(document: str) -> str:
     if not KNOWN.find_secret_spans(document):
         return document
     return JSON_STRING.sub(
-        lambda string: string[0] if string[2] else json.dumps(redact(json.loads(string[1]))), document
+        lambda string: string[0] if string[2] else json.dumps(redact(parse_json(string[1]))), document
     )
 
 

@@ -1,6 +1,5 @@
 """The public HTTP route that serves certified cross-chain reports."""
 
-import json
 from collections.abc import Sequence
 from http import HTTPStatus
 
@@ -8,6 +7,7 @@ from aiohttp import web
 
 from aggregator.api.server import parse_execution_id
 from aggregator.extensions.delivery.jobs.reports import ReportWork
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.port import (
     DeliveryArguments,
@@ -45,7 +45,7 @@ def report_routes(jobs: Sequence[ReportWork]) -> list[web.RouteDef]:
 
 def _parse_report_request(execution_id: ExecutionId, body: str) -> tuple[ChainId, DeliveryArguments]:
     try:
-        match json.loads(body):
+        match parse_json(body):
             case {"chain_id": int(chain), "phase": int(phase), "number": int(number), "result": str(result)}:
                 if 0 <= phase < 2**32 and 0 <= number < 2**64:
                     result_bytes = bytes.fromhex(result.removeprefix("0x"))

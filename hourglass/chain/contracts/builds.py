@@ -4,7 +4,6 @@ Contracts are immutable, so a deployment outlives the source that it was compile
 ABI and bytecode of every released build, under the first release that had it.
 """
 
-import json
 from dataclasses import dataclass
 from functools import cache
 from importlib import resources
@@ -14,6 +13,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import Contract, load_contract, read_contract
+from hourglass.common.bounded_json import parse_json
 from hourglass.workflow.identifiers import Address
 
 PACKAGE = resources.files("hourglass.chain")
@@ -55,7 +55,7 @@ def _load_released(name: str, release: str) -> Contract:
 @cache
 def released_builds() -> tuple[Build, ...]:
     """Return every released build, oldest first."""
-    index = json.loads(PACKAGE.joinpath("released", "index.json").read_text("utf-8"))
+    index = parse_json(PACKAGE.joinpath("released", "index.json").read_text("utf-8"))
     return tuple(Build(name, release) for release, names in index.items() for name in names)
 
 

@@ -3,13 +3,13 @@
 The file is read on first use. The generator rejects two signatures with one selector.
 """
 
-import json
 from dataclasses import dataclass
 from functools import cache
 from importlib import resources
 from typing import Any
 
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, Contract
+from hourglass.common.bounded_json import parse_json
 
 Parameter = dict[str, Any]
 """A parameter as in an ABI: its name and type, and the components of a struct."""
@@ -57,4 +57,4 @@ def _look_up(section: str, key: bytes) -> Any:
 
 @cache
 def _catalogue() -> Any:
-    return json.loads(resources.files("hourglass.chain").joinpath("catalogue.json").read_bytes())
+    return parse_json(resources.files("hourglass.chain").joinpath("catalogue.json").read_bytes())

@@ -3,13 +3,13 @@
 Selectors and types are precomputed from the bundled ABI, because agents encode and decode before every signature.
 """
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib import resources
 from typing import Any
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding.abi import WORD, decode_leniently, encode
 
@@ -219,7 +219,7 @@ def declare_functions(*signatures: str) -> Contract:
 
 def read_contract(text: str) -> Contract:
     """Parse a JSON file from the `abi` directory into a `Contract`."""
-    compiled = json.loads(text)
+    compiled = parse_json(text)
     return Contract(compiled["abi"], bytes.fromhex(compiled["bytecode"].removeprefix("0x")))
 
 

@@ -15,6 +15,7 @@ from hourglass.chain.endpoints.aiohttp_session import (
     HttpResponse,
 )
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.bounded_json import parse_json
 
 MAX_BATCH_SIZE = 32
 MAX_HOLD_S = 0.01
@@ -125,7 +126,7 @@ class RequestBatcher:
                     http_response = await self.post(json.dumps(requests).encode("ascii"))
             responses = {
                 response["id"]: response
-                for response in json.loads(http_response.body or b"")
+                for response in parse_json(http_response.body or b"")
                 if "result" in response
             }
             if not responses:

@@ -25,6 +25,7 @@ from hourglass.chain.endpoints.rpc import (
     require_result,
 )
 from hourglass.chain.endpoints.urls import RPC_URL, mask_url, redact_secrets
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import truncate
@@ -94,7 +95,7 @@ class Rpc:
             response = (
                 _extract_rpc_error(http_response.status, http_response.body)
                 if is_error
-                else json.loads(http_response.body)
+                else parse_json(http_response.body)
             )
         except ChainError:
             raise
@@ -153,7 +154,7 @@ def _extract_rpc_error(status: int, body: bytes) -> dict[str, Any] | None:
     """Extract the JSON-RPC error from an HTTP error body. Returns None unless the error concerns the request itself."""
     is_access_or_server_error = status in ACCESS_DENIED_STATUSES or status >= FIRST_SERVER_ERROR
     try:
-        response = json.loads(body)
+        response = parse_json(body)
     except ValueError, RecursionError:
         return None
     match response:
@@ -168,7 +169,7 @@ def _extract_rpc_error(status: int, body: bytes) -> dict[str, Any] | None:
 def _extract_message(body: bytes) -> str:
     """Extract the provider's message from an HTTP error body. Returns an empty string for HTML or if there is none."""
     try:
-        response = json.loads(body)
+        response = parse_json(body)
     except ValueError, RecursionError:
         response = body.decode("utf-8", errors="replace")
     match response:

@@ -1,7 +1,7 @@
 """Restores the recursion limit after importing libraries that raise it.
 
-eth-account imports py_ecc, which raises the process's limit to 100,000. With that limit, deeply nested JSON from an
-endpoint crashes the interpreter (stack overflow) instead of raising RecursionError.
+eth-account imports py_ecc, which raises the process's limit to 100,000. With that limit, a recursive function
+follows deeply nested input a hundred times as far before it raises RecursionError.
 """
 
 import sys

@@ -25,6 +25,7 @@ from hourglass.chain.endpoints.rpc import (
 )
 from hourglass.chain.endpoints.urls import IPC_SCHEME, RPC_URL, mask_url, socket_path
 from hourglass.chain.transactions.plan import UnsignedTx
+from hourglass.common.bounded_json import require_shallow
 from hourglass.errors import ChainError, SignerError
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
@@ -155,6 +156,16 @@ class Web3Requests:
             return await self._send(method, parameters)
 
     async def _send(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
+        # web3.py parses responses itself, without a limit on their depth.
+        try:
+            result = await self._send_through_manager(method, parameters)
+        except Web3RPCError as error:
+            require_shallow(error.rpc_response)
+            raise
+        require_shallow(result)
+        return result
+
+    async def _send_through_manager(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
         manager = self.manager
         if not self.w3.provider.has_persistent_connection:
             return await manager.coro_request(method, parameters)

@@ -20,6 +20,7 @@ from hourglass.chain.endpoints.provider_errors import is_missing_block_error
 from hourglass.chain.endpoints.rpc import answered_by
 from hourglass.chain.port import Block
 from hourglass.chain.reading.view_calls import ContractCalls
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -54,7 +55,7 @@ class ScanStore:
         select = "SELECT value FROM scans WHERE key = ? AND last >= ? AND first <= ?"
         for (packed,) in self._execute(select, key, first, last):
             with suppress(zlib.error, TypeError, ValueError):
-                rows.append(tuple(json.loads(zlib.decompress(packed))))
+                rows.append(tuple(parse_json(zlib.decompress(packed))))
         return rows
 
     def save(self, key: str, value: Any, first: int = 0, last: int = 0) -> None:

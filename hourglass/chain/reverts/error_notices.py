@@ -1,11 +1,11 @@
 """Explains custom errors with the notices in their NatSpec, which `make docs` copies to `error_notices.json`."""
 
-import json
 from functools import cache
 from importlib import resources
 
 from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.reverts.eigenlayer_errors import ADVICE
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
@@ -25,7 +25,7 @@ def find_notice(data: bytes) -> str | None:
 
 @cache
 def _notices() -> dict[str, str]:
-    bundled = dict(json.loads(resources.files("hourglass.chain").joinpath("error_notices.json").read_bytes()))
+    bundled = dict(parse_json(resources.files("hourglass.chain").joinpath("error_notices.json").read_bytes()))
     return bundled | {
         "0x" + keccak(signature.encode())[:SELECTOR_BYTES].hex(): advice
         for signature, advice in ADVICE.items()

@@ -1,12 +1,12 @@
 """Decodes the errors of contracts whose ABI is not bundled: EigenLayer's, and those of the user's project."""
 
-import json
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, Contract
 from hourglass.chain.reverts.eigenlayer_errors import SIGNATURES
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
@@ -47,7 +47,7 @@ def _project_contracts(here: Path) -> tuple[Contract, ...]:
     try:
         for path in sorted(foundry_output(folder)[0].glob("**/*.sol/*.json")):
             errors = [
-                entry for entry in json.loads(path.read_text("utf-8"))["abi"] if entry["type"] == "error"
+                entry for entry in parse_json(path.read_text("utf-8"))["abi"] if entry["type"] == "error"
             ]
             contracts += [Contract(errors, b"")] if errors else []
     except ConfigError, OSError, ValueError, LookupError, TypeError:

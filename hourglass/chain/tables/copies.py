@@ -16,6 +16,7 @@ from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.endpoints.urls import mask_url
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.common.logger import Logger
 from hourglass.errors import PointError
@@ -64,7 +65,7 @@ def decode_copy(data: bytes, count: int) -> tuple[Operator, ...]:
     if len(data) > MAX_COPY_BYTES:
         raise ValueError(f"the copy is larger than {MAX_COPY_BYTES >> 20} MiB")
     try:
-        rows = json.loads(data)["operators"]
+        rows = parse_json(data)["operators"]
         if len(rows) == count:
             return tuple(
                 Operator(

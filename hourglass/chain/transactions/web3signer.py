@@ -5,7 +5,6 @@ recover to the configured address before it is used.
 """
 
 import asyncio
-import json
 import ssl
 from dataclasses import dataclass, field
 from typing import Any
@@ -18,6 +17,7 @@ from hourglass.chain.endpoints.aiohttp_session import read_body
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.transactions.account_config import Web3SignerConfig
 from hourglass.chain.transactions.plan import UnsignedTx
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
@@ -113,7 +113,7 @@ class Web3SignerAccount:
     def _find_key_id(self, body: bytes) -> str:
         """Return the public key by which the server identifies this account, from the server's key list."""
         try:
-            listed = json.loads(body)
+            listed = parse_json(body)
             for public_key in listed:
                 key = _parse_hex(public_key)
                 if len(key) == UNCOMPRESSED_BYTES and Address(keccak(key)[-20:]) == self.address:
@@ -131,7 +131,7 @@ class Web3SignerAccount:
         payload = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
         body = await self._request("POST", "/", payload)
         try:
-            response = json.loads(body)
+            response = parse_json(body)
         except ValueError, RecursionError:
             response = None
         match response:
@@ -214,7 +214,7 @@ def _tls_context(config: Web3SignerConfig) -> ssl.SSLContext | bool:
 def _error_message_suffix(body: bytes) -> str:
     """Format the message of an HTTP error body, such as `{"code":403,"message":…}`, as an error suffix."""
     try:
-        response = json.loads(body)
+        response = parse_json(body)
     except ValueError, RecursionError:
         return ""
     match response:

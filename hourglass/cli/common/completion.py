@@ -17,6 +17,7 @@ import typer
 
 from hourglass.cli.common.network import find_network
 from hourglass.cli.common.network_trust import is_trusted_network
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 
@@ -124,7 +125,7 @@ def _rpc_call(url: str, method: str, *parameters: Any) -> Any:
     from hourglass.runtime.http_fetch import FetchRequest, fetch
 
     body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}).encode()
-    return json.loads(fetch(FetchRequest(url, data=body), REQUEST_TIMEOUT_S, REQUEST_TIMEOUT_S))["result"]
+    return parse_json(fetch(FetchRequest(url, data=body), REQUEST_TIMEOUT_S, REQUEST_TIMEOUT_S))["result"]
 
 
 def _python_files(folder: Path, prefix: str) -> Iterator[Path]:

@@ -1,6 +1,5 @@
 """Runs a command with `--safe`, writes its batches, and presents its output as a forecast."""
 
-import json
 from collections.abc import Awaitable, Callable
 from contextlib import redirect_stdout
 from io import StringIO
@@ -12,6 +11,7 @@ import typer
 
 from hourglass.cli.common.output import Format, print_wrapped, show_record
 from hourglass.cli.common.sending import TerminalProgress
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.terminal_text import WarningLine, sanitize_for_terminal
 from hourglass.operations.safe.files import SafeBatch, call_fields, write_batches
 from hourglass.operations.safe.simulation import SafeSimulation
@@ -60,7 +60,7 @@ def batch_fields(batch: SafeBatch) -> dict[str, Any]:
 
 def _show_json(safe: Address, batches: list[dict[str, Any]], printed: str) -> None:
     try:
-        expected = json.loads(printed)
+        expected = parse_json(printed)
     except ValueError:
         expected = printed or None
     show_record(Format.json, {"safe": str(safe), "sent": False, "batches": batches, "expected": expected})

@@ -1,9 +1,9 @@
 """Parses the key=value pairs of `devkit avs call` into a CLI command or a TaskMailbox task. Does no I/O."""
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.settings.abi_values import encode_value
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -63,7 +63,7 @@ def parse_call(text: str) -> tuple[str, ...] | bytes:
     Raises ConfigError(INVALID_CONFIG) with the expected format.
     """
     try:
-        pairs = json.loads(text)
+        pairs = parse_json(text)
     except ValueError, RecursionError:
         pairs = None
     if not isinstance(pairs, dict) or not all(isinstance(value, str) for value in pairs.values()):

@@ -1,12 +1,12 @@
 """Data models for DevKit's context (its JSON description of a network) and for a DevKit project's settings."""
 
-import json
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.file_presence import is_present
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.settings.loading import load_settings
@@ -275,7 +275,7 @@ def read_context(text: str) -> DevkitContext:
     Raises ConfigError(INVALID_CONFIG). The error names invalid fields but omits their values, which may be secret.
     """
     try:
-        raw = json.loads(text)
+        raw = parse_json(text)
     except (ValueError, RecursionError) as error:
         raise invalid_config_error(
             "The first argument must be DevKit's context as JSON: run this through `devkit avs`, not by hand."

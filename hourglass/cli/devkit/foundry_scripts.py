@@ -10,6 +10,7 @@ from pathlib import Path
 
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import DevkitContext, Layer, ProjectSettings
+from hourglass.common.bounded_json import parse_json
 from hourglass.project.foundry_output import foundry_output
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.secrets.redaction import redact
@@ -92,7 +93,7 @@ def _read_output(root: Path, path: Path) -> list[dict[str, str]]:
     if not path.exists():
         return []
     try:
-        listed = json.loads(path.read_bytes())["addresses"]
+        listed = parse_json(path.read_bytes())["addresses"]
         addresses = {name: Address.parse(address) for name, address in listed.items()}
     except (ValueError, LookupError, TypeError, AttributeError) as error:
         raise invalid_config_error(

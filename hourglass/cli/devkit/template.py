@@ -2,7 +2,6 @@
 the stock Hourglass template, whose own code is left unchanged.
 """
 
-import json
 import shutil
 import subprocess
 import sys
@@ -15,6 +14,7 @@ import yaml
 from hourglass import __version__
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import SETTINGS_FOLDER, load_settings_by_name
+from hourglass.common.bounded_json import parse_json
 from hourglass.operations.project.solidity import LIBRARY, install_library
 from hourglass.operations.project.templates import IGNORED_FILES
 from hourglass.secrets.files import decode_text
@@ -82,7 +82,7 @@ def _installation_source() -> str | None:
     record = metadata.distribution(DISTRIBUTION).read_text("direct_url.json")
     if record is None:
         return None
-    origin = json.loads(record)
+    origin = parse_json(record)
     if vcs := origin.get("vcs_info"):
         return f"{vcs['vcs']}+{origin['url']}@{vcs['commit_id']}"
     return str(origin["url"])

@@ -5,7 +5,6 @@ match.
 """
 
 import asyncio
-import json
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
@@ -20,6 +19,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import out
 from hourglass.cli.local.dev_output import print_with_time
 from hourglass.cli.local.handler_output import read_new_log_records
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import HourglassError
 from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.workflow.identifiers import Address, PhaseIndex
@@ -168,7 +168,7 @@ class ReloadWatcher:
     async def _validate(self, spec: str) -> tuple[dict[str, Any], set[str]]:
         """Validate the edited workflow and print the findings. Return the report, and the rules of its findings."""
         _, stdout, _ = await self._run_command("workflow", "validate", spec)
-        report: dict[str, Any] = json.loads(stdout) if stdout else {"phases": [], "starts": 0}
+        report: dict[str, Any] = parse_json(stdout) if stdout else {"phases": [], "starts": 0}
         phases = report["phases"]
         rules = {
             reported_finding["text"]: reported_finding["rule"]
@@ -217,7 +217,7 @@ class ReloadWatcher:
         if failed:
             print_with_time(f"[red]✗[/red] The edit could not be registered: {escape(stderr.strip())}")
             return False
-        created = json.loads(stdout)
+        created = parse_json(stdout)
         name = escape(created["workflow"])
         version = created["version"]
         is_new = version != self._versions.get(spec, 1)
@@ -266,7 +266,7 @@ class ReloadWatcher:
         if failed and NO_SCHEDULE_ERROR not in stderr:
             print_with_time(f"The workflow's schedules could not be changed: {escape(stderr)}")
             return False
-        created = {} if failed else {row["schedule"]: row for row in json.loads(stdout)}
+        created = {} if failed else {row["schedule"]: row for row in parse_json(stdout)}
         for schedule_address in own_schedules - created.keys():
             await self._run_command("schedule", "delete", schedule_address, as_json=False)
             print_with_time(f"Schedule {schedule_address} has ended: the new code does not have it.")

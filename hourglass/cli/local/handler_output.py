@@ -1,7 +1,6 @@
 """Prints what handlers write and raise while `hourglass dev` is running, once for all operators."""
 
 import asyncio
-import json
 import os
 import time
 from collections import Counter
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.project.tracebacks import LOAD_ERROR_PREFIX
 
@@ -78,5 +78,5 @@ def read_new_log_records(log: BinaryIO) -> Iterator[object]:
     """Yield the JSON log records written since the last call. An incomplete last line is left for the next call."""
     while (line := log.readline()).endswith(b"\n"):
         with suppress(ValueError):
-            yield json.loads(line)
+            yield parse_json(line)
     log.seek(-len(line), os.SEEK_CUR)

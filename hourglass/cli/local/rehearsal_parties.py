@@ -1,7 +1,6 @@
 """Plays the AVS's owner, the operators and the aggregators of `hourglass dev --rehearse`, with their own commands."""
 
 import asyncio
-import json
 import secrets
 import shlex
 from collections.abc import Collection, Mapping
@@ -20,6 +19,7 @@ from hourglass.cli.common.network import NETWORK_ENV_VAR
 from hourglass.cli.common.output import UNLIMITED_WIDTH
 from hourglass.cli.common.screen import err, out
 from hourglass.cli.local.dev_output import print_with_time
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.development_chain import follow_clock
@@ -108,7 +108,7 @@ class Parties:
         requests = (
             joined.get("bus request")
             or f"--public-key agent-{joined['operator'][2:].lower()}={joined['bus public key']}"
-            for joined in (json.loads(join.result()[0]) for join in joins)
+            for joined in (parse_json(join.result()[0]) for join in joins)
         )
         await self.run("owner", f"bus init bus {' '.join(requests)}")
         bus = await self.stack.enter_async_context(NatsServer.start(self.folder / "bus", port, secured=True))

@@ -1,7 +1,6 @@
 """Runs `hourglass dev --rehearse`: plays a project's author on a new AVS, up to the service's first effect."""
 
 import asyncio
-import json
 import logging
 import re
 from collections import Counter
@@ -26,6 +25,7 @@ from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.plan import serve_example_prices
 from hourglass.cli.local.project import LocalProject
 from hourglass.cli.local.rehearsal_parties import Parties
+from hourglass.common.bounded_json import parse_json
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
 from hourglass.extensions.services.text import describe_service, describe_state
@@ -138,7 +138,7 @@ async def _publish(parties: Parties, project: LocalProject) -> int:
 
     async def publish(*codes: Exit) -> tuple[Any, str]:
         output, messages = await parties.run("author", f"{line} --timeout 2m -o json", project.folder, codes)
-        return json.loads(output), messages
+        return parse_json(output), messages
 
     outcome, messages = await publish(Exit.FINE, Exit.PENDING)
     _print_findings(messages)

@@ -23,6 +23,7 @@ from hourglass.cli.common.node_options import ConfigFile
 from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
@@ -75,7 +76,7 @@ class RemoteAgent:
     def releases(self) -> list[ReleaseReport]:
         """Return the agent's releases, each creator's oldest first. Raises ConfigError."""
         try:
-            rows = json.loads(self._get("/status"))["releases"]
+            rows = parse_json(self._get("/status"))["releases"]
             announced = {(row["creator"], row["digest"]): _parse_announcement(row) for row in rows}
             return [
                 ReleaseReport(

@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ConfigError
 from hourglass.operations.project.solidity import lacks_library
 from hourglass.project.foundry_output import foundry_output
@@ -126,7 +127,7 @@ def _read(path: Path) -> list[Artifact]:
     try:
         if (size := path.stat().st_size) > MAX_ARTIFACT_BYTES:
             raise ValueError(f"it has {size:,} bytes, and the limit is {MAX_ARTIFACT_BYTES:,}")
-        if artifacts := list(find_artifacts(json.loads(decode_text(path.read_bytes())), path.stem)):
+        if artifacts := list(find_artifacts(parse_json(decode_text(path.read_bytes())), path.stem)):
             return list(map(_require_abi_list, artifacts))
         raise ValueError("it has no `abi`, unlike the output of Foundry, Hardhat, Truffle, solc or vyper")
     except OSError as error:
@@ -138,7 +139,7 @@ def _read(path: Path) -> list[Artifact]:
 
 
 def _require_abi_list(artifact: Artifact) -> Artifact:
-    abi = json.loads(artifact.abi) if isinstance(artifact.abi, str) else artifact.abi
+    abi = parse_json(artifact.abi) if isinstance(artifact.abi, str) else artifact.abi
     if not isinstance(abi, list):
         raise ValueError(f"the `abi` of {artifact.name} is not a list")
     return replace(artifact, abi=abi)

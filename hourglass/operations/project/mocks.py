@@ -1,11 +1,11 @@
 """Constructs contracts at chosen addresses on anvil, and distinguishes mocks from the contracts that they replace."""
 
 import gzip
-import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.common.bounded_json import parse_json
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.settings.usage_errors import invalid_config_error
@@ -54,7 +54,7 @@ async def clear_storage(rpc: RpcConnection, name: str, address: Address) -> None
         raise invalid_config_error(
             f"{name} has changed, but its storage cannot be read ({error}). Restart the local network."
         ) from error
-    accounts = json.loads(gzip.decompress(bytes.fromhex(dump[2:])))["accounts"]
+    accounts = parse_json(gzip.decompress(bytes.fromhex(dump[2:])))["accounts"]
     for slot in accounts[f"0x{bytes(address).hex()}"]["storage"]:
         if int(slot, 16) != int(ORIGIN_SLOT, 16):
             await rpc.request("anvil_setStorageAt", str(address), slot, "0x" + "00" * WORD_BYTES)

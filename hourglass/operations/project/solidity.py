@@ -8,6 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from hourglass import __version__
+from hourglass.common.bounded_json import parse_json
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import file_errors, invalid_config_error
 
@@ -75,7 +76,7 @@ def editable_source(name: str, siblings: Collection[str]) -> str:
 
 def _build_literal(placeholder: re.Match[str]) -> str:
     contract, part = placeholder.groups()
-    build = json.loads((SOURCES.parent / "chain" / "abi" / f"{contract}.json").read_text("utf-8"))
+    build = parse_json((SOURCES.parent / "chain" / "abi" / f"{contract}.json").read_text("utf-8"))
     if part == "bytecode":
         return f'hex"{build[part].removeprefix("0x")}"'
     return json.dumps(json.dumps(build[part], separators=(",", ":")))

@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import hourglass
+from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ReleaseError
 from hourglass.project.contract_addresses import CHAIN, LOCAL_CHAIN
 from hourglass.project.provided_modules import library_folders, provided_modules
@@ -129,7 +130,7 @@ async def _load_confined(
             process.kill()
         await process.wait()
     try:
-        failure: str | None = json.loads(output)
+        failure: str | None = parse_json(output)
     except ValueError:
         cause = errors.decode(errors="replace").strip().rpartition("\n")[2]
         raise _LoaderError(cause or f"its loader exited with {process.returncode}.") from None

@@ -1,11 +1,11 @@
 """Reads an ABI in any form that authors have: JSON, a compiler's artefact, an explorer's response or Solidity text."""
 
-import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from hourglass.common.bounded_json import parse_json
 from hourglass.workflow.encoding.abi_declarations import (
     MAX_NESTING,
     Declaration,
@@ -79,7 +79,7 @@ def list_names(names: Sequence[str]) -> str:
 
 def _load_json(text: str) -> object:
     try:
-        return json.loads(text)
+        return parse_json(text)
     except RecursionError:
         raise ValueError(f"the JSON nests more than {MAX_NESTING} levels") from None
     except ValueError as error:

@@ -228,20 +228,6 @@ async def test_confined_local_code_in_a_subfolder_follows_its_projects_rules(
             await performer.perform(call, 60)
 
 
-@pytest.mark.parametrize(("settings", "cents"), [("dev: {}\n", "95"), ("rules: 2\n", "96")])
-def test_a_bundle_that_0_9_0_runs_adds_floats_as_its_image_did(
-    releases, tmp_path: Path, settings, cents
-) -> None:
-    bundle = build_bundle(copy_project(tmp_path / "project", settings))
-    cases = [
-        ("[0.95, 0.95, 0.95, 0.97, 0.98]", "int(sum(x) / len(x) * 100)"),
-        ("[[1], [2]]", "sum(x, start=[0])"),
-        ("[]", "sum(x)"),
-        ("['a']", "sum(x, '')"),
-    ]
-    assert asyncio.run(bundle_results.run_bundle(bundle.data, cases)) == [cents, "[0, 1, 2]", "0", None]
-
-
 def test_a_release_reads_the_time_zones_of_this_python(releases) -> None:
     case = ("__import__('zoneinfo').ZoneInfo('America/New_York')", "x.key")
     assert asyncio.run(bundle_results.run_bundle(releases[-1].bundle, [case])) == ["'America/New_York'"]

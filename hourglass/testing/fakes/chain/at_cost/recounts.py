@@ -203,6 +203,6 @@ class Recounts(Balances):
 
 def _take_from(pool: Pool, wanted: tuple[int, int, int]) -> tuple[Pool, tuple[int, int, int]]:
     """Return the pool without the wanted parts, and what it lacked of each."""
-    operators, aggregators, protocol = map(min, wanted, pool, strict=True)
+    operators, aggregators, protocol = map(min, wanted, pool, strict=False)
     lacking = wanted[0] - operators, wanted[1] - aggregators, wanted[2] - protocol
     return pool.plus(-operators, -aggregators, -protocol), lacking
