@@ -32,7 +32,7 @@ test-typescript: .setup/typescript
 test-images: system-tools .setup/chain
 	PYTHONPATH=tests $(BIN)/python -m containers --images
 
-test-containers: .setup/dev .setup/chain ## Run the tests that need a Docker engine, installing and starting one if need be
+test-containers: .setup/dev .setup/chain .setup/contracts ## Run the tests that need a Docker engine, installing and starting one if need be
 	PYTHONPATH=tests $(BIN)/python -m containers -m "not soak" $(PYTEST)
 
 test-lowest: .setup/lowest/ready .setup/chain ## Run the tests that exercise our dependencies, at the lowest versions that pyproject.toml allows
@@ -44,7 +44,7 @@ plan: .setup/dev .setup/chain ## Divide the tests among `make test`, CI's gate a
 next-share: .setup/dev ## Make CI run the next share of the tests; do this at the start of each issue
 	@PYTHONPATH=tests $(BIN)/python -m tiers next
 
-ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
+ready: .setup/dev .setup/released/ready .setup/chain .setup/helm .setup/typescript compiled
 
 compiled: .setup/run .setup/contracts
 	@echo "Compiling the contracts: this takes one to ten minutes if they have changed"
@@ -191,6 +191,15 @@ clean: ## Remove the installed tools and environments
 	@VENV=.setup/lowest; $(INSTALL) --no-deps --require-hashes -r requirements/dev.txt
 	@VENV=.setup/lowest; $(INSTALL) --no-deps --no-build-isolation -e .
 	@VENV=.setup/lowest; $(INSTALL) --no-deps --require-hashes -r requirements/lowest.txt
+	@touch $@
+
+# The compatibility tests run earlier releases as their images did: on Python 3.11, with the last release's lock files.
+.setup/released/ready: .setup/run
+	@echo "Setting up: the environment of earlier releases"
+	@$(BIN)/uv venv -q --clear --seed --no-project --python 3.11 .setup/released
+	@for lock in build run client wasm dev; do git show e86bcb3c1:requirements/$$lock.txt > .setup/released/$$lock.txt || exit; done
+	@VENV=.setup/released; $(INSTALL) --require-hashes -r $$VENV/build.txt
+	@VENV=.setup/released; $(INSTALL) --no-build-isolation --require-hashes -r $$VENV/run.txt -r $$VENV/client.txt -r $$VENV/dev.txt
 	@touch $@
 
 # MkDocs has its own environment, so that its versions do not constrain ours.

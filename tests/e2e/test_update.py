@@ -6,7 +6,6 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -18,6 +17,7 @@ import pytest
 import yaml
 from forked import hourglass_program
 from support.nodes.local_network_driver import Witness
+from support.released_code import released_python
 from support.system_tools import unavailable
 from support.waiting import TIMEOUT_S, eventually
 
@@ -166,11 +166,11 @@ def unpack(commit: str, folder: Path) -> None:
 
 @asynccontextmanager
 async def network_of(commit: str, folder: Path) -> AsyncIterator[OldNetwork]:
-    """Start that release's network with its own code, on this one's packages."""
+    """Start that release's network with its own code."""
     unpack(commit, folder)
     release = {**os.environ, "PYTHONPATH": str(folder), "HOURGLASS_ANVIL": find_anvil()}
     process = await asyncio.create_subprocess_exec(
-        sys.executable,
+        released_python(),
         str(RELEASED / "serve.py"),
         SPEC,
         cwd=folder,
@@ -260,7 +260,7 @@ class Executions:
 async def test_network_update_fails_no_running_execution(commit: str, tmp_path: Path) -> None:
     async with network_of(commit, tmp_path) as network, AsyncExitStack() as stack:
         there = "--network", str(network.network_file)
-        old = sys.executable, "-m", "hourglass.cli"
+        old = released_python(), "-m", "hourglass.cli"
         hosts = "--host", "localhost", "--host", "127.0.0.1", "--port", str(network.told["port"])
         members = "--operator-set", "1", "--observer", "commands"
         init = "bus", "init", network.told["bus"], *members, *hosts, *there

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import os
-import sys
 from asyncio.subprocess import PIPE
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -13,7 +12,7 @@ from typing import Any
 import pytest
 from support.chain.consumer_contracts import set_consumer
 from support.chain.fee_vaults import TERMS, create, open_at_cost_vault
-from support.released_code import run_released, unpack_release
+from support.released_code import released_python, run_released, unpack_release
 from support.waiting import TIMEOUT_S, eventually
 from typer.testing import CliRunner
 
@@ -41,7 +40,7 @@ FIRST = PhaseIndex(0)
 async def serve_released(code: Path) -> AsyncIterator[Path]:
     """Start the release's network with its own code, and yield the network's folder."""
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, str(RELEASED / "serve_paid.py"), SPEC),
+        *(released_python(), str(RELEASED / "serve_paid.py"), SPEC),
         cwd=code,
         env={**os.environ, "PYTHONPATH": str(code), "HOURGLASS_ANVIL": find_anvil()},
         stdin=PIPE,

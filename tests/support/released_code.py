@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 from support.folders import ROOT
@@ -20,6 +19,14 @@ PACKAGED = (
     "clients/go/workflow",
     "deploy/devkit",
 )
+
+
+def released_python() -> str:
+    """Return the Python of the releases' images, with their libraries. Today's could hide a change of behaviour."""
+    python = ROOT / ".setup/released/bin/python"
+    if not (ROOT / ".setup/released/ready").exists():
+        unavailable("the environment of earlier releases is missing: run `make ready`")
+    return str(python)
 
 
 def releases_since(commit: str) -> tuple[str, ...]:
@@ -41,7 +48,9 @@ def unpack_release(commit: str, folder: Path) -> Path:
 def run_released(code: Path, program: str, *arguments: str | Path) -> str:
     """Run a Python program that imports the unpacked release instead of the checkout. Return its output."""
     check = f"import hourglass; assert hourglass.__file__.startswith({str(code.resolve())!r})\n"
-    return subprocess.check_output([sys.executable, "-c", check + program, *arguments], cwd=code, text=True)
+    return subprocess.check_output(
+        [released_python(), "-c", check + program, *arguments], cwd=code, text=True
+    )
 
 
 def generate_projects(code: Path, folder: Path) -> list[Path]:

@@ -3,13 +3,12 @@
 import asyncio
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 from e2e.lives.services import PAYOUTS, create_keeper, create_payouts, serve_a_need
 from e2e.lives.world import Project, open_world
-from support.released_code import unpack_release
+from support.released_code import released_python, unpack_release
 from support.waiting import TIMEOUT_S
 
 from hourglass.avs import deployment
@@ -37,7 +36,14 @@ async def launch_with(code: Path, project: Project) -> None:
     for words in (("deploy", "contracts"), ("release", "publish", "--yes")):
         await asyncio.to_thread(
             subprocess.run,
-            [sys.executable, "-m", "hourglass.cli", *words, "--network", project.world.network.network_file],
+            [
+                released_python(),
+                "-m",
+                "hourglass.cli",
+                *words,
+                "--network",
+                project.world.network.network_file,
+            ],
             cwd=project.folder,
             env=os.environ | {"PYTHONPATH": str(code), "HOURGLASS_ANVIL": find_anvil()},
             stdin=subprocess.DEVNULL,

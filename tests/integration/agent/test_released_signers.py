@@ -7,13 +7,13 @@ import asyncio
 import json
 import os
 import subprocess
-import sys
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
 from support import samples
+from support.released_code import released_python
 from support.system_tools import unavailable
 from support.waiting import TIMEOUT_S
 
@@ -109,7 +109,15 @@ async def signer_process(code: Path, folder: Path) -> AsyncIterator[RemoteSigner
     }
     (folder / "signer.yaml").write_text(json.dumps(settings), "utf-8")
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "hourglass.cli", "signer", "serve", "--config", str(folder / "signer.yaml")),
+        *(
+            released_python(),
+            "-m",
+            "hourglass.cli",
+            "signer",
+            "serve",
+            "--config",
+            str(folder / "signer.yaml"),
+        ),
         cwd=code,
         env={**os.environ, "PYTHONPATH": str(code)},
         stdout=subprocess.PIPE,
@@ -155,7 +163,7 @@ async def test_released_signer_signs_conflicts_and_cannot_serve_a_committed_oper
             pass
         assert refused.value.reason is Reason.SIGNER_REFUSED
     rejected = await asyncio.to_thread(
-        subprocess.check_output, [sys.executable, "-c", REJECTED_SETTINGS], cwd=code, text=True
+        subprocess.check_output, [released_python(), "-c", REJECTED_SETTINGS], cwd=code, text=True
     )
     assert rejected.strip() == "['committed_to_judge']"
 
@@ -181,7 +189,7 @@ async def test_current_signer_keeps_the_settings_and_the_signatures_of_a_release
 
 def test_released_agent_signs_two_results_of_a_handler_that_is_not_deterministic(tmp_path: Path) -> None:
     code = unpack("f1ac5e8d", tmp_path)
-    signed = subprocess.check_output([sys.executable, "-c", SPECULATING_AGENT], cwd=code, text=True)
+    signed = subprocess.check_output([released_python(), "-c", SPECULATING_AGENT], cwd=code, text=True)
     assert signed.splitlines() == [str([(FIRST_SPECULATIVE_ROUND, b"a"), (0, b"b")])] * 2
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import subprocess
-import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import astuple, dataclass, replace
@@ -21,7 +20,7 @@ from support.chain.real_safe import RealSafe
 from support.guides.avs_launch import Launch, changes, join, waits
 from support.guides.avs_operators import make_keystores_cheap
 from support.guides.saved_launches import SavedLaunches
-from support.released_code import unpack_release
+from support.released_code import released_python, unpack_release
 from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
 
@@ -260,7 +259,7 @@ class EarlierRelease:
         return cls(unpack_release(RELEASE, folder))
 
     async def python(self, *words: str) -> str:
-        line = [sys.executable, *words]
+        line = [released_python(), *words]
         ran = await asyncio.to_thread(subprocess.run, line, cwd=self.folder, capture_output=True, text=True)
         assert ran.returncode == 0, ran.stderr
         return ran.stdout
