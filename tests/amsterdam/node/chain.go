@@ -215,9 +215,22 @@ func (c *chain) apply(in *block, tx *types.Transaction, from common.Address, gas
 		return nil, err
 	}
 	c.state.Finalise(evm.GetRules())
-	receipt := core.MakeReceipt(
-		evm, result, c.state, header.Number, in.hash, header.Time, tx, gas.CumulativeUsed(), nil)
+	receipt := core.MakeReceipt(result, c.state, tx, gas.CumulativeUsed(), nil)
+	receipt.DeriveFields(types.LatestSigner(c.config), placeOf(in, tx, receipt))
 	return &mined{tx, from, receipt, c.created(written)}, nil
+}
+
+// placeOf returns the position of a transaction that is about to join the block.
+func placeOf(in *block, tx *types.Transaction, receipt *types.Receipt) types.DeriveReceiptContext {
+	earlierLogs := 0
+	for _, done := range in.txs {
+		earlierLogs += len(done.receipt.Logs)
+	}
+	return types.DeriveReceiptContext{
+		BlockHash: in.hash, BlockNumber: in.header.Number.Uint64(), BlockTime: in.header.Time,
+		BaseFee: in.header.BaseFee, GasUsed: receipt.GasUsed, LogIndex: uint(earlierLogs),
+		Tx: tx, TxIndex: uint(len(in.txs)),
+	}
 }
 
 func (c *chain) created(written slots) slots {
