@@ -47,6 +47,7 @@ class WheelExtractor:
         try:
             with _BoundedFile(wheel) as stream, zipfile.ZipFile(stream) as archive:
                 entries = [(entry, names) for entry in archive.infolist() if (names := _destination(entry))]
+                _require_separate_entries(archive)
                 # `zipfile` never returns more than an entry's declared size, so the limits can be checked first.
                 for entry, names in entries:
                     self._reserve(names, entry.file_size)
@@ -81,6 +82,13 @@ class WheelExtractor:
                     output.write(chunk)
         except FileExistsError, NotADirectoryError, IsADirectoryError:
             raise _invalid(f"{quoted(entry.filename)} uses one path as both a file and a folder.") from None
+
+
+def _require_separate_entries(archive: zipfile.ZipFile) -> None:
+    """Reject entries that share their data, as in a zip bomb. `zipfile` only warns about those."""
+    offsets = [entry.header_offset for entry in archive.infolist()]
+    if len(set(offsets)) < len(offsets):
+        raise _invalid("Two of its entries start at the same position.")
 
 
 def _destination(entry: zipfile.ZipInfo) -> tuple[str, ...]:
