@@ -9,6 +9,7 @@ import ast
 import importlib
 import inspect
 import sys
+from annotationlib import Format, get_annotations
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import fields, is_dataclass
@@ -57,6 +58,14 @@ def _inside(key: str, keys: Keys) -> Keys:
 
 def _pair_up(targets: list[ast.expr], values: list[ast.expr]) -> bool:
     return len(targets) == len(values) and not any(isinstance(node, ast.Starred) for node in targets + values)
+
+
+def _signature(function: Any) -> inspect.Signature:
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+
+def _return_annotation(function: Any) -> object:
+    return get_annotations(function, format=Format.FORWARDREF).get("return")
 
 
 def _union(sets: Iterable[Keys]) -> Keys:
@@ -292,8 +301,8 @@ class _Flow:
             if is_tool or not method.__module__.startswith(DEVTOOLS)
             if method.__qualname__.partition(".")[0] in self.names
             or method.__qualname__ in CONTEXT_WRITERS
-            or "dict[str, " in str(method.__annotations__.get("return"))
-            or is_typeddict(method.__annotations__.get("return"))
+            or "dict[str, " in str(_return_annotation(method))
+            or is_typeddict(_return_annotation(method))
         ]
         # A tool's own method hides the product's methods of the same name.
         return [method for method in methods if method.__module__.startswith(DEVTOOLS)] or methods
@@ -301,7 +310,7 @@ class _Flow:
     def _enter(self, function: Any, positional: list[Keys], named: dict[str, Keys]) -> Keys:
         if function in _in_progress:
             return NO_KEYS
-        bound = dict(zip(inspect.signature(function).parameters, positional, strict=False)) | named
+        bound = dict(zip(_signature(function).parameters, positional, strict=False)) | named
         returned, printed = _analyze(function, tuple(item for item in bound.items() if item[1]))
         self.printed |= printed
         return returned

@@ -83,11 +83,25 @@ class ScanStore:
             return self._execute(statement, *values)
 
 
+class _SharedConnection(sqlite3.Connection):
+    """A connection that no scan owns. It closes itself when the last one has dropped it."""
+
+    def __del__(self) -> None:
+        with suppress(sqlite3.ProgrammingError):  # it never opened
+            self.close()
+
+
 @cache
 def _connect(file: Path | None) -> sqlite3.Connection:
     if file:
         file.parent.mkdir(parents=True, exist_ok=True)
-    database = sqlite3.connect(file or ":memory:", timeout=1, isolation_level=None, check_same_thread=False)
+    database = sqlite3.connect(
+        file or ":memory:",
+        timeout=1,
+        isolation_level=None,
+        check_same_thread=False,
+        factory=_SharedConnection,
+    )
     database.executescript(f"PRAGMA synchronous = OFF; {SCHEMA}")
     return database
 

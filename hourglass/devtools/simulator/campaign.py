@@ -2,6 +2,7 @@
 
 import multiprocessing
 import os
+import sys
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -59,7 +60,9 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
     if workers == 1 or len(seeds) == 1:
         yield from map(run, seeds)
         return
-    with ProcessPoolExecutor(workers, initializer=_exit_with_parent) as pool:
+    # A forked worker needs no imports, and leaves no server process behind. Forking is unsafe on macOS.
+    context = multiprocessing.get_context("fork" if sys.platform == "linux" else None)
+    with ProcessPoolExecutor(workers, context, initializer=_exit_with_parent) as pool:
         try:
             yield from pool.map(run, seeds, chunksize=SEEDS_PER_CHUNK)
         except BaseException:

@@ -19,6 +19,7 @@ for module, names in (
 ):
     for name in names.split():
         vars(module).pop(name, None)
+os.process_cpu_count = os.cpu_count
 
 def hide_proc(event, arguments):
     if event in ("open", "os.listdir") and str(arguments[0]).startswith("/proc/"):
