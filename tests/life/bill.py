@@ -40,8 +40,12 @@ class Excuses:
     """The time after each block with several starts for one need, in which one delivery may revert."""
     dropped_at: list = field(default_factory=list)
     """A dropped transaction leaves a gap in its sender's nonces, which the sender fills when it next sends."""
-    private_spans: list = field(default_factory=list)
-    """A backup cannot see a private transaction. It may repeat each once, and must then free that nonce."""
+    privately_cancelled: dict = field(default_factory=dict)
+    """For a cancellation's hash, the jobs of the private transaction that it replaced.
+
+    A backup cannot see a private transaction. It may repeat each job once, in batches of its own, and must then free
+    those nonces.
+    """
 
 
 def judge(books, excuses, verdict):
@@ -152,20 +156,15 @@ def _judge_reverts(books, excuses):
     gaps = sorted(excuses.dropped_at)
     late_results = excuses.late_results
     rivals = Counter(excuses.rival_starts)
-    useful_at = [sent.time for sent in books.sent if not sent.is_wasted]
-    repeats = Counter(
-        {
-            (start, end): sum(start <= time <= end for time in useful_at)
-            for start, end in excuses.private_spans
-        }
-    )
+    unrepeated = [(sent.sender, job) for sent in books.sent if not sent.is_wasted for job in sent.jobs]
     # Deliveries come first, because only the spans can excuse them. The order adds no allowance.
     wasted = [sent for sent in books.sent if sent.is_wasted]
     for sent in sorted(wasted, key=lambda sent: sent.kind != "DeliverResult"):
         time = sent.time
         if sent.is_to_self and _may_fill_lost_nonce(books, sent):
             continue
-        if sent.is_cancellation and _use_allowance(repeats, time):
+        cancelled = excuses.privately_cancelled.get(sent.tx_hash)
+        if sent.is_cancellation and cancelled and _use_repeats(unrepeated, sent.sender, cancelled):
             continue
         if (sent.kind == "DeliverResult" and _use_allowance(rivals, time)) or _use_allowance(spare, time):
             continue
@@ -185,6 +184,17 @@ def _may_fill_lost_nonce(books, sent):
         max(times, default=0) <= start + BLOCK_S < sent.time
         for start, _ in books.periods_of(oracle.TRANSACTIONS_LOST)
     )
+
+
+def _use_repeats(unrepeated, backup, jobs):
+    """Take `jobs` from those that other senders have done. Return False if any of them is not left."""
+    done = [(sender, job) for sender, job in unrepeated if sender != backup and job in jobs]
+    repeated = [next((entry for entry in done if entry[1] == job), None) for job in jobs]
+    if None in repeated or len(set(jobs)) < len(jobs):
+        return False
+    for entry in repeated:
+        unrepeated.remove(entry)
+    return True
 
 
 def _use_allowance(counts, time):

@@ -33,6 +33,8 @@ class Sent(NamedTuple):
     is_cancellation: bool
     """True if it only uses up a nonce."""
     is_to_self: bool
+    jobs: tuple = ()
+    """What it does, with one item for each result of a batch. Only the in-memory chain's books have them."""
 
     @property
     def cost_wei(self):

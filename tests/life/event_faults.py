@@ -9,7 +9,6 @@ from outages.private_mempool import PrivateEndpoint, PrivateMempool
 from hourglass.extensions.services.health import EventOutcome
 from life import oracle
 from life.call_events import changed, need, serve, settle
-from life.chain import now
 from life.claims import WET_MM
 from life.launch import GWEI, HOUR, MINUTE
 
@@ -60,10 +59,9 @@ async def sending_privately(world):
             values = {each.name: getattr(endpoint, each.name) for each in fields(endpoint)}
             private = PrivateEndpoint(**values, mempool=mempool)
             await restart(machine, private, settings | {"send_rpc_url": "https://private.invalid"})
-        began = now()
         await world.watch(MINUTE)
         yield
-        world.private_spans.append((began, now()))
+        world.privately_replaced |= mempool.replaced
     for machine, endpoint, settings in public:
         await restart(machine, endpoint, settings)
     await world.watch(MINUTE)

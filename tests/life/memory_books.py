@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 
+from hourglass.chain.calls import Batch, SubmitPhaseResult
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.devtools.simulator.oracle.vault_books import read_entries
 from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER
@@ -24,7 +25,9 @@ def judge(world, verdict, end):
         late_results=len(state.executions) * (len(world.service.project.workflow.phases) > 1),
         rival_starts=[(slot, slot + world.service.within_s) for slot in world.slots_with_rival_starts],
         dropped_at=world.chain.dropped_slots,
-        private_spans=world.private_spans,
+        privately_cancelled={
+            tx_hash: list_jobs(call) for tx_hash, call in world.privately_replaced.items() if call is not None
+        },
     )
     bill.judge(books, excuses, verdict)
     for service in world.services:
@@ -35,6 +38,13 @@ def judge(world, verdict, end):
         needed = service.most_starts(end) + len(versions) - 1 + len(world.races)
         bill.judge_starts(books, name, starts, needed, bool(service.backed_off_by), verdict)
     pay.judge(books, verdict)
+
+
+def list_jobs(call):
+    """Return what a call does. Two aggregators may certify one result with different signers."""
+    if isinstance(call, Batch):
+        return tuple(job for inner in call.calls for job in list_jobs(inner))
+    return ((call.execution_id, call.phase_index) if isinstance(call, SubmitPhaseResult) else call,)
 
 
 def due_times(state):
@@ -96,6 +106,7 @@ def _read_block(books, block, time):
                 # A private mempool takes no transaction to its own sender.
                 is_cancellation=to in (sender, ZERO_ADDRESS),
                 is_to_self=to == sender,
+                jobs=list_jobs(transaction.call),
             )
         )
 

@@ -80,3 +80,25 @@ def test_only_a_senders_first_block_after_lost_transactions_may_cancel(lost_at, 
     verdict = Verdict()
     bill.judge(books, bill.Excuses([], [], 0, []), verdict)
     assert (not verdict.faults) is is_excused
+
+
+@pytest.mark.parametrize(
+    ("sender", "cancelled", "faults"),
+    [
+        pytest.param(b"backup", ["abc"], 0, id="the same batch"),
+        pytest.param(b"backup", ["a", "bc"], 0, id="other batches"),
+        pytest.param(b"backup", ["a", "ab"], 1, id="a job is repeated twice"),
+        pytest.param(b"backup", ["ad"], 1, id="nobody has done a job"),
+        pytest.param(b"backup", [""], 1, id="nothing is replaced"),
+        pytest.param(b"leader", ["abc"], 1, id="the sender repeats itself"),
+    ],
+)
+def test_a_backup_may_cancel_one_private_repeat_of_each_job(sender, cancelled, faults):
+    useful = Sent(DAY, b"", b"leader", "Batch", 1, 1, 1, None, False, False, False, tuple("abc"))
+    replaced = {bytes([number]): tuple(jobs) for number, jobs in enumerate(cancelled)}
+    cancellation = useful._replace(sender=sender, kind="CallContract", is_cancellation=True, jobs=())
+    sent = [useful, *(cancellation._replace(tx_hash=tx_hash) for tx_hash in replaced)]
+    verdict = Verdict()
+    excuses = bill.Excuses([], [], 0, [], privately_cancelled=replaced)
+    bill.judge(Books(0, 2 * DAY, [], {}, [], sent=sent), excuses, verdict)
+    assert len(verdict.faults) == faults

@@ -65,8 +65,8 @@ class World:
         """The times at which all aggregators changed their accounts, and so lost their fee records."""
         self.races = []
         """The times at which an event has undone a transaction's simulation, so that the transaction may revert."""
-        self.private_spans = []
-        """The start and the end of each time in which aggregators sent through a private mempool."""
+        self.privately_replaced = {}
+        """For a transaction's hash, the call that it replaced in a private mempool."""
         self.slots_with_rival_starts = set()
         """The slots in which several executions started for one need. Each excuses one reverted delivery."""
         self.operators = [Operator(self, number) for number in range(operators)]

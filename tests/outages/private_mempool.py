@@ -17,6 +17,8 @@ class PrivateMempool:
     """The number of blocks that a transaction takes, with 1 for the next block."""
     held: dict = field(default_factory=dict)
     """The transaction for each sender and nonce, and the time at which its call was first received."""
+    replaced: dict = field(default_factory=dict)
+    """For the hash of each replacement, the latest other call that its nonce had."""
 
     def release_due_transactions(self):
         for (sender, nonce), (transaction, received_at) in sorted(self.held.items()):
@@ -41,6 +43,9 @@ class PrivateEndpoint(Endpoint):
         earlier, received_at = self.mempool.held.get(key, (None, now()))
         if earlier is not None and (earlier.call, earlier.plan) == (call, plan):
             return earlier.tx_hash
+        if earlier is not None:
+            replaced = self.mempool.replaced
+            replaced[tx_hash] = replaced.get(earlier.tx_hash) if earlier.call == call else earlier.call
         # A higher fee does not make a call wait again.
         self.mempool.held[key] = sent, received_at if earlier is None or earlier.call == call else now()
         return tx_hash
