@@ -25,6 +25,7 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.pacing import START_BLOCKS
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
+from aggregator.attempt.terms import is_alarm_result
 from aggregator.attempt.tick_gate import TickGate
 from hourglass.certificate.keyed_reduction import Report, find_dispute
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
@@ -187,7 +188,7 @@ class StreamMonitor:
             health["dropped"] = dropped
         if (held := self._gate.ticks.held_alarm) is not None:
             health["alarm"] = {"backoff_s": held.wait_s, "ends_in_s": held.left_s}
-        elif self._gate.ticks.has_alarm:
+        elif self._has_alarm:
             health["alarm"] = {"backoff_s": 0, "ends_in_s": 0}
         return health
 
@@ -197,13 +198,21 @@ class StreamMonitor:
         assert gate is not None
         return gate
 
+    @property
+    def _has_alarm(self) -> bool:
+        """True if an alarm should end the stream. A certified result stays an alarm although a later tick has none."""
+        if self._gate.ticks.has_alarm:
+            return True
+        decision = self.session.decision
+        return self.schedule.until and decision is not None and is_alarm_result(decision.result)
+
     def _is_over(self) -> bool:
         session = self.session
         if session.is_past_deadline:
             return True
         if self.schedule.until:
             # An alarm must reach the chain. If it expires first, the stream ticks again.
-            return session.decision is not None and not self._gate.ticks.has_alarm
+            return session.decision is not None and not self._has_alarm
         return WHOLE_PHASE in session.collections or self._tick >= self.schedule.tick_count
 
     def _is_idle(self, now: float) -> bool:
@@ -227,7 +236,7 @@ class StreamMonitor:
     def _is_overdue(self, now: float, loop_time: float) -> bool:
         """Return True if the next value is late, or the stream's end on-chain after its last value."""
         quiet_s = now - max(self._value_at, self._idle_at)
-        if self._gate.ticks.has_alarm or self._tick >= self.schedule.tick_count:
+        if self._has_alarm or self._tick >= self.schedule.tick_count:
             lag_s = 0 if self.session.decision is None else LAG_BLOCKS * self.session.pace.block_s
             return quiet_s > CLOSING_S + lag_s
         if quiet_s > self._limit_s:

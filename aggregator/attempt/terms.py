@@ -127,7 +127,7 @@ class AttemptContext:
         phase = self.phase
         if self.slot.kind is ContractKind.TASK:
             return False
-        if any(_is_alarm(result) for _, result in self.dependency_results):
+        if any(is_alarm_result(result) for _, result in self.dependency_results):
             # Every attempt is dated by the alarm, and only the next execution can raise another.
             return False
         if self.started.attempt < phase.options.effective_max_attempts:
@@ -174,7 +174,8 @@ class AttemptContext:
         )
 
 
-def _is_alarm(result: bytes | None) -> bool:
+def is_alarm_result(result: bytes | None) -> bool:
+    """Return True for the result of a stream that has ended at an alarm."""
     try:
         return bool(result and decode_found(result).time)
     except ValueError:

@@ -27,6 +27,7 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.pacing import SlotTimers
 from aggregator.attempt.session import PhaseSession
+from aggregator.attempt.stream_monitor import StreamMonitor
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.operator_load import OperatorLoad
@@ -34,6 +35,7 @@ from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.timing import TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
+from hourglass.certificate.ticks import encode_final_result
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.execution.aggregator_order import round_leader
@@ -389,3 +391,31 @@ def test_a_burst_of_ticks_delays_further_proposals_but_only_within_the_window(
         effects += made.receive(ObservationReceived(message), 0.0)
     proposals = [of(SignProposal, effects), *(woken(made, after_s) for after_s in range(1, 12))]
     assert [after_s for after_s, proposed in enumerate(proposals) if proposed] == expected_s
+
+
+def test_a_certified_alarm_is_watched_until_it_is_mined_although_a_later_tick_has_none() -> None:
+    metadata = encode_continuous_metadata(1, 0, "majority", keeps_latest=True, until=True)
+    made = session(phase=samples.streaming(metadata=metadata))
+    monitor = StreamMonitor.for_session(made, 0.0)
+    assert monitor is not None
+
+    def decide(tick: int, result: bytes) -> tuple[Any, ...]:
+        slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick)).in_round(Round(0))
+        effects: tuple[Any, ...] = ()
+        for number in range(5):
+            effects += made.receive(AttestationReceived(samples.attestation(number, result, slot)), 1.1)
+        effects = certified(made, effects, 1.1)
+        monitor.record((), effects, 1.1)
+        return effects
+
+    at(made, 1)
+    decide(1, StreamValue(samples.STARTED_AT, 1, (1).to_bytes(32)).encode())
+    decide(2, StreamValue(ChainTime(samples.STARTED_AT + 1), 1, bytes(32)).encode())
+    assert made.tick_tracker is not None
+    decide(0, encode_final_result(monitor.schedule, [made.tick_tracker.certified[Tick(1)]], Tick(1)))
+
+    assert made.decision is not None
+    for after_s, state in ((30.0, "running"), (120.0, "stalled")):
+        health = monitor.health(after_s)
+        assert health is not None
+        assert (health["state"], "alarm" in health) == (state, True)
