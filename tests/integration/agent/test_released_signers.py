@@ -7,6 +7,7 @@ import asyncio
 import json
 import os
 import subprocess
+import sys
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
@@ -109,15 +110,8 @@ async def signer_process(code: Path, folder: Path) -> AsyncIterator[RemoteSigner
     }
     (folder / "signer.yaml").write_text(json.dumps(settings), "utf-8")
     process = await asyncio.create_subprocess_exec(
-        *(
-            released_python(),
-            "-m",
-            "hourglass.cli",
-            "signer",
-            "serve",
-            "--config",
-            str(folder / "signer.yaml"),
-        ),
+        sys.executable if code == ROOT else released_python(),
+        *("-m", "hourglass.cli", "signer", "serve", "--config", str(folder / "signer.yaml")),
         cwd=code,
         env={**os.environ, "PYTHONPATH": str(code)},
         stdout=subprocess.PIPE,
