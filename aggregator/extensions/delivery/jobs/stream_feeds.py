@@ -150,11 +150,15 @@ class StreamFeedWork(Work[TrackedFeed]):
         """Return the time at which this node may update the feed, following the stream phase's leader rotation."""
         return self.turns.turn_starts_at(tracked.progress, tracked.leading.execution_id, tracked.key[1])
 
+    def on_scheduled(self, tracked: TrackedFeed) -> None:
+        """Record the turn now, because a tick can restart the turns before the attempt's task first runs."""
+        tracked.take_turn()
+
     async def process_item(self, tracked: TrackedFeed) -> None:
         """Read the feed, and send the latest value if the feed still needs an update."""
         start = tracked.begin_attempt(self.now, is_backup=self._is_backup(tracked))
         declined = await self._refresh_feed(tracked)
-        has_turn = not tracked.has_new_turns(start) or self.now >= self.earliest_start_time(tracked)
+        has_turn = not tracked.has_new_turns() or self.now >= self.earliest_start_time(tracked)
         due = tracked.sendable_keys()
         tracked.take_second_call(due, self.now)
         if tracked.consumer is not None and due and not self.stopping.is_set():

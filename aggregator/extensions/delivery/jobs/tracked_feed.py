@@ -50,13 +50,19 @@ class Decline:
 
 
 @dataclass(frozen=True, slots=True)
+class Turn:
+    """The terms on which the scheduler found that this node's turn had come."""
+
+    leading_execution: ExecutionId
+    is_only_read: bool
+    """True if no update was due, but only the regular read."""
+
+
+@dataclass(frozen=True, slots=True)
 class AttemptStart:
     """The feed's record before an attempt read the feed. The read, and ticks that arrive during it, change it."""
 
     stored: Mapping[bytes, TimedPrice] | None
-    leading_execution: ExecutionId
-    is_only_read: bool
-    """True if no update was due, but only the regular read."""
     awaits_leader: bool
     """True if the attempt must only simulate."""
 
@@ -82,6 +88,8 @@ class TrackedFeed:
     """
     is_due_only_for_read: bool = False
     """True while only the regular read is due. If an update becomes due meanwhile, the turns begin again."""
+    turn: Turn | None = None
+    """The turn of the latest attempt, or None before the first."""
     consumer: Consumer | None = None
     on_chain: FeedPrices | None = None
     """The feed contract's state when it was last read or updated. None if this node does not update this feed."""
@@ -191,13 +199,17 @@ class TrackedFeed:
 
     # ── One attempt, in the order of its steps ────────────────────────────────────────────────────────
 
+    def take_turn(self) -> None:
+        """Record what the turn that has come is for."""
+        self.turn = Turn(self.leading.execution_id, self.is_due_only_for_read)
+
     def begin_attempt(self, now: float, *, is_backup: bool) -> AttemptStart:
         """Begin an attempt. `is_backup` is True if another aggregator precedes this node in the rotation."""
         # This depends on `limited_at`, which is cleared next.
         awaits_leader = is_backup and self._yields_to_leader()
         self.limited_at = None
         self._expire_previous(now)
-        return AttemptStart(self.stored, self.leading.execution_id, self.is_due_only_for_read, awaits_leader)
+        return AttemptStart(self.stored, awaits_leader)
 
     def _yields_to_leader(self) -> bool:
         """Return False, because a backup sees from the feed's prices whether the leader has acted."""
@@ -235,12 +247,13 @@ class TrackedFeed:
         self.read_at = now
         self.is_due_only_for_read = False
 
-    def has_new_turns(self, start: AttemptStart) -> bool:
+    def has_new_turns(self) -> bool:
         """Return True if a new leader, or an update that became due during a regular read, has restarted the turns.
 
         Otherwise a turn that began for an update holds, because a tick can restart a halt's turns during every read.
         """
-        return start.is_only_read or self.leading.execution_id != start.leading_execution
+        turn = self.turn
+        return turn is None or turn.is_only_read or self.leading.execution_id != turn.leading_execution
 
     def take_second_call(self, due: list[bytes], now: float) -> None:
         """Stop waiting for the deposit's interval if a halt is due, or if another relayer passed over a due key."""

@@ -11,7 +11,7 @@ from support import samples
 from support.chain.stream_feeds import FeedChain
 
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
-from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
+from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S, TrackedFeed
 from aggregator.extensions.delivery.metrics import feed_metric_families
 from aggregator.extensions.delivery.sponsorship import classify_delivery_sponsor
 from aggregator.leader_rotation import LeaderRotation
@@ -160,8 +160,8 @@ def test_the_feed_gets_the_first_price_one_that_has_moved_and_one_when_its_own_i
     assert scene.told["state"] == "up to date"
 
 
-@pytest.mark.parametrize("moves_at", range(71, 78))
-def test_a_move_around_the_backups_regular_read_is_sent_only_by_the_leader(moves_at: int) -> None:
+def slow_scene() -> Scene:
+    """Return a scene in which the backup's regular read starts at 72 s, just as the 73rd value arrives."""
     scene = Scene()
 
     async def read_slowly(*_: object) -> Consumer | None:
@@ -178,7 +178,37 @@ def test_a_move_around_the_backups_regular_read_is_sent_only_by_the_leader(moves
     for work in scene.works:
         work.consumer_of = read_slowly
         work.send = mine_slowly(work.send)
+    return scene
+
+
+@pytest.mark.parametrize("moves_at", range(71, 78))
+def test_a_move_around_the_backups_regular_read_is_sent_only_by_the_leader(moves_at: int) -> None:
+    scene = slow_scene()
     play(scene, lambda: scene.stream(*[100] * (moves_at - 1), *[105] * 15))
+    assert [turn for turn, _ in scene.updates] == [0, 0]
+
+
+def test_a_move_between_the_scheduling_and_the_start_of_a_read_is_sent_only_by_the_leader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    scene, moved = slow_scene(), asyncio.Event()
+    backup = scene.works[1]
+    process = backup.process_item
+
+    async def start_after_the_move(tracked: TrackedFeed) -> None:
+        await moved.wait()
+        await process(tracked)
+
+    async def story() -> None:
+        await scene.stream(*[100] * 10)
+        monkeypatch.setattr(backup, "process_item", start_after_the_move)
+        while not backup.feeds[KEY].progress.is_in_flight:
+            await scene.stream(100)
+        await scene.stream(105)
+        moved.set()
+        await scene.stream(*[105] * 15)
+
+    play(scene, story)
     assert [turn for turn, _ in scene.updates] == [0, 0]
 
 
