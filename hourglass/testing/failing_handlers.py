@@ -27,6 +27,15 @@ class ReportingHandlers(Handlers):
 
     listeners: list[Listener] = field(default_factory=list)
 
+    def raise_if_given_up(self, code: Invocation) -> None:
+        """Report a repeated `PermanentError`. A conditional phase repeats it without calling `run`."""
+        try:
+            Handlers.raise_if_given_up(self, code)
+        except HandlerError as error:
+            for listener in self.listeners:
+                listener("handler", code, error)
+            raise
+
     async def run(self, code: Invocation) -> bytes:
         """Run the handler."""
         return await self._report("handler", code, Handlers.run(self, code))

@@ -4,9 +4,9 @@ from collections import Counter
 from typing import Any
 
 import pytest
-from support.waiting import on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
-from hourglass import Context, Workflow
+from hourglass import Context, PermanentError, Workflow, at_time
 from hourglass.errors import HandlerError
 from hourglass.testing.failing_handlers import MAX_FAILURES
 from hourglass.testing.network import memory_network
@@ -38,6 +38,22 @@ async def test_wait_ends_with_the_handlers_exception(payload: bytes, cause: type
         assert isinstance(raised.value.__cause__, cause)
         network.ledger.advance(61)
         assert (await network.ended(execution)).status is ExecutionStatus.FAILED
+
+
+@on_virtual_time
+async def test_wait_ends_if_a_conditional_phases_handler_gave_up_before_it_began() -> None:
+    workflow = Workflow("given up")
+
+    @workflow.conditional(**COMMON, when=at_time(1))
+    async def pay(ctx: Context) -> int:
+        raise PermanentError("unknown account")
+
+    async with memory_network(workflow, weights=(1,)) as network:
+        execution = await network.execute()
+        await eventually(lambda: "permanent_error" in network.refusals(execution))
+        with pytest.raises(TimeoutError, match="handler of 'pay' fails") as raised:
+            await network.ended(execution)
+        assert isinstance(raised.value.__cause__, PermanentError)
 
 
 @on_virtual_time
