@@ -1,11 +1,13 @@
 """Schedules in the simulator: they delay nothing, and whoever checks them notices what is wrong."""
 
+import asyncio
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.node_io import NodeIO
+from hourglass.chain.block_time import MEDIAN_BLOCKS
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, schedule_faults
 from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
@@ -21,32 +23,41 @@ BURST = 8
 def test_schedules_delay_no_phase(seed: int) -> None:
     """In each workflow."""
 
-    def ends(faults: frozenset[FaultKind]) -> list[int]:
+    def ends(faults: frozenset[FaultKind]) -> dict[int, int]:
         """When each phase was completed, in seconds since the execution began."""
-        found: list[int] = []
+        completed: dict[int, int] = {}
 
         async def one_execution(world: SimulatedNetwork) -> None:
             for node in world.nodes:
                 node.start()
+            # The setup's blocks are a second apart, too fast for speculation. While they count toward the measured
+            # block time, chance decides whether the second phase shares a block with the first.
+            await asyncio.sleep((MEDIAN_BLOCKS + 0.5) * BLOCK_S)
+            assert {node.inner.turns.pace.block_s for node in world.aggregators} == {BLOCK_S}
+            earlier = len(world.ledger.latest_block.state.executions)
             if world.services is not None:
                 world.services.emit_event_burst(BURST)
             which = await world.execute()
             await wait_until_ended(world, [which])
             state = world.ledger.latest_block.state
-            assert len(state.executions) > BURST // 2 or not faults, "others run beside it"
+            assert len(state.executions) - earlier > BURST // 2 or not faults, "others run beside it"
+            started_at = state.execution_periods[which].started_at
             for number in range(world.ledger.head.number + 1):
                 mined = world.ledger.get_block(number)
                 assert mined is not None
-                done = [logged.event for logged in mined.events if isinstance(logged.event, PhaseCompleted)]
-                ours = [execution for execution in done if execution.execution_id == which]
-                found.extend(mined.header.timestamp - state.execution_periods[which].started_at for _ in ours)
+                for event in (logged.event for logged in mined.events):
+                    if isinstance(event, PhaseCompleted) and event.execution_id == which:
+                        completed[event.phase_index] = mined.header.timestamp - started_at
 
         outcome = run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=faults), seed, one_execution)
         assert outcome.ok, outcome.violations
-        return found
+        return completed
 
-    for usual, beside in zip(ends(frozenset()), ends(CALM), strict=True):
-        assert beside - usual <= BLOCK_S, "whether a block was just missed, chance decides"
+    usual, beside = ends(frozenset()), ends(CALM)
+    assert usual
+    assert beside.keys() == usual.keys()
+    for phase, usual_s in usual.items():
+        assert beside[phase] - usual_s <= BLOCK_S, "whether a block was just missed, chance decides"
 
 
 def test_unwatched_event_is_reported_as_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
