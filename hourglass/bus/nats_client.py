@@ -5,8 +5,8 @@ Incoming messages bypass nats-py's dispatch path, which is four times slower.
 
 import asyncio
 import re
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass
 from random import shuffle
 from typing import Any
@@ -15,7 +15,7 @@ from urllib.parse import unquote
 import nats.errors
 import nats.js.errors
 from nats.aio import client as client_module
-from nats.aio.client import Client, Server, _validate_subject
+from nats.aio.client import Client, Server, Srv, _validate_subject
 from nats.aio.msg import Msg
 from nats.aio.subscription import Subscription
 from nats.aio.transport import TcpTransport
@@ -171,15 +171,40 @@ log = Logger()
 class _Transport(TcpTransport):
     """A transport that closes lost connections cleanly.
 
-    Since Python 3.12, asyncio's `writelines` raises TypeError on a lost connection, while `write` does not. nats-py
-    does not handle that error, so a client whose server is down could not be closed.
+    asyncio's `writelines` raises TypeError on a lost connection, while `write` does not. nats-py does not handle that
+    error, so a client whose server is down could not be closed.
     """
+
+    async def wait_closed(self) -> None:
+        """Wait until the connection has closed, and abort it if the peer is silent.
+
+        nats-py tries no other server meanwhile, and TLS would wait 30 s for the peer.
+        """
+        if (writer := self._io_writer) is None:
+            return
+        try:
+            # All waiters share one future, which a cancelled waiter would cancel for the others.
+            await asyncio.wait_for(asyncio.shield(writer.wait_closed()), CLOSE_TIMEOUT_S)
+        except TimeoutError:
+            writer.transport.abort()
+        except asyncio.CancelledError:
+            writer.transport.abort()
+            raise
 
     def writelines(self, payload: list[bytes]) -> None:
         self.write(b"".join(payload))  # type: ignore[no-untyped-call]
 
 
 client_module.TcpTransport = _Transport  # type: ignore[attr-defined]
+
+
+@contextmanager
+def _denial_as_outage() -> Iterator[None]:
+    """Let nats-py retry after a PermissionError, at which it would give up. A firewall can deny just one attempt."""
+    try:
+        yield
+    except PermissionError as error:
+        raise ConnectionError(str(error)) from error
 
 
 class NodeClient(Client):
@@ -202,6 +227,20 @@ class NodeClient(Client):
         self._done = asyncio.get_running_loop().create_future()
         """A completed placeholder future for nats-py's flusher, which expects a future with each flush request."""
         self._done.set_result(None)
+
+    @property
+    def is_closed(self) -> bool:
+        """True if the client will never connect again, also because an error has ended its attempts to reconnect."""
+        task = self._reconnection_task
+        return super().is_closed or (self.is_reconnecting and task is not None and task.done())
+
+    async def _connect_to_server(self, s: Srv) -> None:
+        with _denial_as_outage():
+            await super()._connect_to_server(s)
+
+    async def _process_connect_init(self) -> None:
+        with _denial_as_outage():
+            await super()._process_connect_init()
 
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
         """Enforce TLS if the settings configure it. By itself, nats-py encrypts only if the server requires TLS."""
