@@ -14,6 +14,7 @@ from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.instructions import list_instructions
 
 READING_METHODS = ("result", "has_result")
 UNDEFINED = object()
@@ -109,7 +110,7 @@ def with_helpers(function: object) -> list[FunctionType]:
 @lru_cache(256)
 def _list_loads(code: CodeType) -> tuple[tuple[str, str, str | None, str | None], ...]:
     """Return each load's instruction and variable, with the attributes that are loaded just before and after it."""
-    steps = _list_steps(code)
+    steps = list_instructions(code)
     # Only an inlined comprehension saves its variables with this instruction, which has the comprehension's position.
     comprehensions = [step for step in steps if step.opname == "LOAD_FAST_AND_CLEAR"]
     loads = {}
@@ -126,11 +127,6 @@ def _list_loads(code: CodeType) -> tuple[tuple[str, str, str | None, str | None]
         loads[_identify_source(step)] = (step.opname, step.argval, method, _attribute_of(after))
     nested = (constant for constant in code.co_consts if isinstance(constant, CodeType))
     return *loads.values(), *(load for inner in nested for load in _list_loads(inner))
-
-
-def _list_steps(code: CodeType) -> list[dis.Instruction]:
-    fillers = ("EXTENDED_ARG", "NOP", "PUSH_NULL")
-    return [step for step in dis.get_instructions(code) if step.opname not in fillers]
 
 
 def _attribute_of(step: dis.Instruction | None) -> str | None:

@@ -3,7 +3,6 @@
 The definitions of releases 0.8.0 and 0.9.0 depend only on `named_phases`, which reads the function's own code.
 """
 
-import dis
 import inspect
 import sys
 from collections.abc import Iterable, Iterator, Sequence
@@ -17,6 +16,7 @@ from typing import Any
 
 from hourglass.workflow.authoring import triggers
 from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.instructions import list_instructions
 from hourglass.workflow.authoring.named_phases import UNDEFINED, Use, code_names, list_uses, list_variables
 from hourglass.workflow.conditions.leaf_kinds import list_authored_tests
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -177,7 +177,7 @@ class Reach:
 
     def _list_operations(self) -> set[str]:
         codes = (code for function in self.functions for code in _with_nested(function.__code__))
-        return {step.opname for code in codes for step in dis.get_instructions(code)}
+        return {step.opname for code in codes for step in list_instructions(code)}
 
     def list_awaited_topics(self) -> list[bytes] | None:
         """Return the first topic of each event that the code may wait for, or None if it may be any event."""
@@ -255,7 +255,7 @@ def _list_leading_values(function: FunctionType) -> Iterator[object]:
     parameters = read_signature(function, follow_wrapped=False).parameters
     defaults = {name: given.default for name, given in parameters.items()}
     variables = list_variables(function)
-    for step in takewhile(lambda step: not _is_branching(step.opname), dis.get_instructions(function)):
+    for step in takewhile(lambda step: not _is_branching(step.opname), list_instructions(function.__code__)):
         if step.opname.startswith("LOAD_FAST"):
             # From Python 3.13 on, one instruction can load two variables.
             yield from map(defaults.get, step.argval if isinstance(step.argval, tuple) else [step.argval])
@@ -289,7 +289,7 @@ def read_attribute(owner: object, name: str) -> object:
 
 def _list_imported(function: FunctionType) -> list[object]:
     """Return what the import statements within a function may bind."""
-    if not any(step.opname == "IMPORT_NAME" for step in dis.get_instructions(function)):
+    if not any(step.opname == "IMPORT_NAME" for step in list_instructions(function.__code__)):
         return []
     named = (getattr(triggers, name, None) for name in sorted(code_names(function.__code__)))
     return [UNDEFINED, *filter(_is_constructor, named)]

@@ -4,7 +4,6 @@ Each rule checks one problem and describes its consequence. Checks that need cha
 `certificate.operator_set_checks`.
 """
 
-import dis
 import inspect
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ from hourglass.errors import HandlerError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.call_expiry import warn_of_expiry
 from hourglass.workflow.authoring.gate_checks import ignored_gates
+from hourglass.workflow.authoring.instructions import list_instructions
 from hourglass.workflow.authoring.named_phases import names_used_by
 from hourglass.workflow.authoring.phase_lists import resolve_phases
 from hourglass.workflow.authoring.requirements import Requirements
@@ -265,7 +265,7 @@ def _uses_first_argument(code: CodeType) -> bool:
     name = code.co_varnames[0]
     loads = (
         instruction.argval
-        for instruction in dis.get_instructions(code)
+        for instruction in list_instructions(code)
         if instruction.opname.startswith("LOAD_FAST")
     )
     return name in code.co_cellvars or any(

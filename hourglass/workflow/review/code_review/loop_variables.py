@@ -1,12 +1,12 @@
 """Finds phases that a loop creates, and that all read the last value of one of the loop's variables."""
 
 import ast
-import dis
 from collections.abc import Iterator
 from dataclasses import replace
 from types import CodeType, FunctionType
 
 from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.instructions import list_instructions
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.review.code_review.names import ResolvedName, nonlocal_value
 from hourglass.workflow.review.code_review.returned_calls import own_nodes
@@ -70,9 +70,7 @@ def _find_loop_reads(starts: list[object], sources: SourceCache) -> Iterator[_Sh
 
 def _read_globals(code: CodeType) -> Iterator[str]:
     yield from (
-        instruction.argval
-        for instruction in dis.get_instructions(code)
-        if instruction.opname == "LOAD_GLOBAL"
+        instruction.argval for instruction in list_instructions(code) if instruction.opname == "LOAD_GLOBAL"
     )
     for nested in code.co_consts:
         if isinstance(nested, CodeType):
