@@ -37,6 +37,8 @@ from hourglass.releases.source_checks import Use, candidate_paths, find_uses
 from hourglass.releases.text import escaped, quoted
 
 MAX_LISTED_FILES = 20
+OLDEST_MINOR_VERSION = 14
+"""The oldest Python 3 that runs this version. It evaluates annotations later than earlier ones, and parses more."""
 
 
 async def check_bundle(
@@ -62,6 +64,7 @@ async def check_bundle(
         *check_patterns(folder, config, bundle.files),
         *_check_ignored(folder, bundle),
         *_check_lock(folder, lock, python),
+        *_check_older_python(python),
         *_check_paths(folder, bundle, uses.paths),
         *(
             f"{use.place}: Python {python}, which operators run, cannot parse this: {use.name}."
@@ -92,6 +95,15 @@ async def check_bundle(
     except OSError as error:  # for example, in a container without a writable folder
         failure = f"The release was not test-loaded: {error.strerror}."
     progress.warn(*filter(None, [failure]), *_check_imports(uses.imports, packages))
+
+
+def _check_older_python(python: str) -> Iterator[str]:
+    """Warn if operators run a Python that cannot run this build, because no check here then shows that code loads."""
+    if int(python.partition(".")[2]) < OLDEST_MINOR_VERSION:
+        yield (
+            f"`release.python` is {python}, but this build cannot check that the code loads on a Python before "
+            f"3.{OLDEST_MINOR_VERSION}. Until those operators have upgraded, build and publish with Hourglass 0.9.0."
+        )
 
 
 def require_locked_imports(bundle: Bundle) -> None:

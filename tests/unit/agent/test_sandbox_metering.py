@@ -63,7 +63,7 @@ async def test_decoding_a_handlers_rpc_response_is_charged(monkeypatch: pytest.M
         clock.return_value += 3
         return {}
 
-    monkeypatch.setattr("agent.host.client.json", Mock(loads=decode))
+    monkeypatch.setattr("agent.host.client.parse_json", decode)
     host = Host(HostSettings())
     host.supervisor = Mock(use=lambda: nullcontext(Mock(call=AsyncMock(return_value="{}"))))
     server = CallServer(Mock(), AsyncMock(), {}, quota)
