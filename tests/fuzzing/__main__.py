@@ -10,6 +10,7 @@ the decoder is mended, the file belongs into tests/fuzzing/found/<target>/, whic
 
 import argparse
 import hashlib
+import multiprocessing
 import os
 import sys
 from collections.abc import Mapping
@@ -65,7 +66,8 @@ def main() -> int:
     names = asked.targets or list(TARGETS)
     rows = _rows_of(asked.report) if asked.report else {}
     broken = False
-    with ProcessPoolExecutor(asked.jobs) as pool:
+    # Only a forked worker has the functions of a package's `__main__`.
+    with ProcessPoolExecutor(asked.jobs, multiprocessing.get_context("fork")) as pool:
         under_way = {pool.submit(_run, name, asked): name for name in names}
         for ended in as_completed(under_way):
             name, outcome = under_way[ended], ended.result()

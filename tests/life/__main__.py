@@ -7,6 +7,7 @@ Each life writes its stories, faults, transactions and alerts to build/lives/.
 
 import argparse
 import gc
+import multiprocessing
 import os
 import sys
 from collections import Counter
@@ -77,7 +78,8 @@ def main() -> int:
         {template: Counter() for template in options.templates or (*templates(), CLAIMS)},
         False,
     )
-    with ProcessPoolExecutor(options.jobs) as pool:
+    # Only a forked worker has the functions of a package's `__main__`.
+    with ProcessPoolExecutor(options.jobs, multiprocessing.get_context("fork")) as pool:
         seeds = range(options.seed, options.seed + options.seeds)
         lives = [pool.submit(run, template, seed, options) for seed in seeds for template in totals]
         for number, future in enumerate(as_completed(lives), 1):
