@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from nats.aio.client import Client
 from support.folders import ROOT
-from support.waiting import eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -56,12 +56,14 @@ async def test_a_silent_tls_peer_does_not_hold_up_the_next_attempt(monkeypatch) 
     server = await asyncio.start_server(fall_silent, "127.0.0.1", 0, ssl=serving)
     port = server.sockets[0].getsockname()[1]
     transport = _Transport()
-    _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=trusting, server_hostname="localhost")
+    _, writer = await asyncio.open_connection(
+        "127.0.0.1", port, ssl=trusting, server_hostname="localhost", ssl_shutdown_timeout=10 * TIMEOUT_S
+    )
     transport._io_writer = writer
     try:
         await eventually(lambda: peers)
         transport.close()
-        async with asyncio.timeout(10):  # TLS itself waits 30 s
+        async with asyncio.timeout(TIMEOUT_S):
             await transport.wait_closed()
             await writer.wait_closed()
     finally:
