@@ -14,7 +14,7 @@ from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 from hourglass.workflow.authoring.authored_phase import Phase
-from hourglass.workflow.authoring.instructions import list_instructions
+from hourglass.workflow.authoring.instructions import find_instructions
 
 READING_METHODS = ("result", "has_result")
 UNDEFINED = object()
@@ -110,45 +110,13 @@ def with_helpers(function: object) -> list[FunctionType]:
 @lru_cache(256)
 def _list_loads(code: CodeType) -> tuple[tuple[str, str, str | None, str | None], ...]:
     """Return each load's instruction and variable, with the attributes that are loaded just before and after it."""
-    steps = list_instructions(code)
-    # Only an inlined comprehension saves its variables with this instruction, which has the comprehension's position.
-    comprehensions = [step for step in steps if step.opname == "LOAD_FAST_AND_CLEAR"]
-    loads = {}
-    for before, step, after in zip([None, *steps], steps, [*steps[1:], None], strict=False):
-        if step.opname not in ("LOAD_GLOBAL", "LOAD_DEREF"):
-            continue
-        # Python 3.11 made each comprehension a function, so an attribute outside it never preceded a load inside it.
-        is_separated = before is not None and any(
-            _contains(comprehension, step) and not _contains(comprehension, before)
-            for comprehension in comprehensions
-        )
-        method = None if is_separated else _attribute_of(before)
-        # The compiler may copy the end of a function into each branch. Only the last copy is where 3.11 had it.
-        loads[_identify_source(step)] = (step.opname, step.argval, method, _attribute_of(after))
+    loads = [
+        (load.step.opname, load.step.argval, _attribute_of(load.before), _attribute_of(load.after))
+        for load in find_instructions(code, ("LOAD_GLOBAL", "LOAD_DEREF"))
+    ]
     nested = (constant for constant in code.co_consts if isinstance(constant, CodeType))
-    return *loads.values(), *(load for inner in nested for load in _list_loads(inner))
+    return *loads, *(load for inner in nested for load in _list_loads(inner))
 
 
 def _attribute_of(step: dis.Instruction | None) -> str | None:
     return step.argval if step is not None and step.opname == "LOAD_ATTR" else None
-
-
-def _identify_source(step: dis.Instruction) -> object:
-    """Return a value that only the copies of this instruction share."""
-    has_columns = step.positions is not None and step.positions.col_offset is not None
-    return (step.positions, step.argval) if has_columns else step.offset
-
-
-def _contains(outer: dis.Instruction, inner: dis.Instruction) -> bool:
-    """Return True if the source of `inner` lies within the source of `outer`."""
-    outer_start, outer_end = _locate(outer)
-    inner_start, inner_end = _locate(inner)
-    return outer_start <= inner_start and inner_end <= outer_end
-
-
-def _locate(step: dis.Instruction) -> tuple[tuple[int, int], tuple[int, int]]:
-    """Return the line and column at which an instruction's source starts, and those at which it ends."""
-    span = step.positions or dis.Positions()
-    start = (span.lineno or 0, span.col_offset or 0)
-    end = (span.end_lineno or 0, span.end_col_offset or 0)
-    return start, end
