@@ -3,7 +3,7 @@
 This module calls the C library that btclib-secp256k1 bundles. That package's own wrappers register a callback, which
 needs memory that is both writable and executable, and the nodes' systemd units forbid such memory.
 
-The C functions read fixed lengths, and abort the process on a recovery ID above 3. Every argument is checked first.
+The C functions read fixed lengths, and abort the process on a recovery ID above 3. Both are checked before a call.
 """
 
 import os
@@ -18,6 +18,8 @@ UNCOMPRESSED_KEY_BYTES = 65
 # The values of SECP256K1_CONTEXT_NONE and SECP256K1_EC_UNCOMPRESSED in secp256k1.h.
 _CONTEXT_FLAGS = 1
 _UNCOMPRESSED = 2
+
+_INVALID_SECRET = "A secret key must be above 0 and below the order of secp256k1."
 
 
 def _create_context() -> CData:
@@ -37,11 +39,11 @@ def sign_recoverable(secret: bytes, digest: bytes) -> bytes:
 
     Raises ValueError if the secret key is invalid, or the digest does not have 32 bytes.
     """
-    key = _require_secret(secret)
+    key = _require_scalar(secret, "secret key")
     message = _require_scalar(digest, "digest")
     signature = ffi.new("secp256k1_ecdsa_recoverable_signature *")
     if not lib.secp256k1_ecdsa_sign_recoverable(_CONTEXT, signature, message, key, ffi.NULL, ffi.NULL):
-        raise ValueError("libsecp256k1 refused to sign with this secret key. Use another key.")
+        raise ValueError(_INVALID_SECRET)
     compact = ffi.new("unsigned char[]", COMPACT_BYTES)
     v = ffi.new("int *")
     lib.secp256k1_ecdsa_recoverable_signature_serialize_compact(_CONTEXT, compact, v, signature)
@@ -68,8 +70,8 @@ def recovered_key(signature: bytes, digest: bytes) -> bytes | None:
 def public_key_of(secret: bytes) -> bytes:
     """Return the 64-byte public key of a secret key. Raises ValueError if the secret key is invalid."""
     key = ffi.new("secp256k1_pubkey *")
-    if not lib.secp256k1_ec_pubkey_create(_CONTEXT, key, _require_secret(secret)):
-        raise ValueError("libsecp256k1 refused this secret key. Use another key.")
+    if not lib.secp256k1_ec_pubkey_create(_CONTEXT, key, _require_scalar(secret, "secret key")):
+        raise ValueError(_INVALID_SECRET)
     return _serialize(key)
 
 
@@ -79,13 +81,6 @@ def _serialize(key: CData) -> bytes:
     length = ffi.new("size_t *", UNCOMPRESSED_KEY_BYTES)
     lib.secp256k1_ec_pubkey_serialize(_CONTEXT, output, length, key, _UNCOMPRESSED)
     return bytes(output)[1:]
-
-
-def _require_secret(secret: bytes) -> bytes:
-    key = _require_scalar(secret, "secret key")
-    if not lib.secp256k1_ec_seckey_verify(_CONTEXT, key):
-        raise ValueError("A secret key must be above 0 and below the order of secp256k1.")
-    return key
 
 
 def _require_scalar(value: bytes, name: str) -> bytes:
