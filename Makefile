@@ -1,7 +1,13 @@
 # Each target installs its own dependencies. `make demo` needs only Python ≥ 3.14 and npm; later runs work offline.
 # Prefer the version in .python-version. On a later one, pip must compile ckzg, which eth-account needs.
 PYTHON_VERSION := $(shell cat .python-version)
-PYTHON ?= $(if $(shell command -v python$(PYTHON_VERSION)),python$(PYTHON_VERSION),python3)
+ifndef PYTHON
+PYTHON := $(if $(shell command -v python$(PYTHON_VERSION)),python$(PYTHON_VERSION),python3)
+# A Python that was built without profile-guided optimization, as pyenv builds it by default, needs a third more CPU
+# time. Prefer the system's build of the same version then.
+IS_OPTIMIZED := import ensurepip, sys, sysconfig; sys.exit(sys.prefix != "/usr" and "--enable-optimizations" not in sysconfig.get_config_var("CONFIG_ARGS"))
+OPTIMIZED_PYTHON = $(shell for python in {,/usr/bin/}python$(PYTHON_VERSION); do $$python -c '$(IS_OPTIMIZED)' 2> /dev/null && echo $$python && break; done)
+endif
 BIN := .venv/bin
 CORES = $(shell nproc 2> /dev/null || getconf _NPROCESSORS_ONLN)
 MYPY_CACHE = $${MYPY_CACHE_DIR:-.mypy_cache}
@@ -141,7 +147,7 @@ clean: ## Remove the installed tools and environments
 	@echo "Setting up: virtual environment"
 	@mkdir -p .setup
 	@$(PYTHON) -c 'import sys; sys.exit("Python 3.14 or later is needed, this is " + sys.version.split()[0] if sys.version_info < (3, 14) else 0)'
-	@$(PYTHON) -m venv --clear .venv
+	@$(or $(OPTIMIZED_PYTHON),$(PYTHON)) -m venv --clear .venv
 	@touch $@
 
 .setup/run: .setup/venv requirements/install.txt requirements/run.txt requirements/client.txt requirements/wasm.txt requirements/build.txt pyproject.toml
@@ -194,10 +200,10 @@ clean: ## Remove the installed tools and environments
 	@touch $@
 
 # The compatibility tests run earlier releases as their images did: on Python 3.11, with the last release's lock files.
-.setup/released/ready: .setup/run
+.setup/released/ready: .setup/run deploy/previous-release
 	@echo "Setting up: the environment of earlier releases"
 	@$(BIN)/uv venv -q --clear --seed --no-project --python 3.11 .setup/released
-	@for lock in build run client wasm dev; do git show e86bcb3c1:requirements/$$lock.txt > .setup/released/$$lock.txt || exit; done
+	@for lock in build run client wasm dev; do git show $$(cat deploy/previous-release):requirements/$$lock.txt > .setup/released/$$lock.txt || exit; done
 	@VENV=.setup/released; $(INSTALL) --require-hashes -r $$VENV/build.txt
 	@VENV=.setup/released; $(INSTALL) --no-build-isolation --require-hashes -r $$VENV/run.txt -r $$VENV/client.txt -r $$VENV/dev.txt
 	@touch $@
