@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 from e2e.test_publish import accepting, author_on
-from e2e.test_update import unpack
 from support.commands import run
 from support.nodes.account_keys import use_account_key, with_account_key
+from support.released_code import unpack_release
 
 from hourglass.localnet.local_network import LocalNode, OperatorPlan
 from hourglass.runtime.process_group import child_process_group
@@ -97,7 +97,7 @@ async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_reje
     tmp_path: Path,
 ) -> None:
     (old := tmp_path / "old").mkdir()
-    unpack(BEFORE_RELEASES, old)
+    unpack_release(BEFORE_RELEASES, old)
     (copy := tmp_path / "every.py").write_text(SOURCE)
     with_copy = OperatorPlan("with-a-copy", 1, (f"{copy}:every",))
     async with author_on(tmp_path, *accepting(9), with_copy) as author, AsyncExitStack() as stack:

@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shlex
-import subprocess
 from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -17,8 +16,7 @@ import pytest
 import yaml
 from forked import hourglass_program
 from support.nodes.local_network_driver import Witness
-from support.released_code import released_python
-from support.system_tools import unavailable
+from support.released_code import released_python, unpack_release
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.nats import NatsBus
@@ -156,18 +154,10 @@ class OldNetwork:
         return "\n".join(line for line in lines if '"event": "signed"' in line)
 
 
-def unpack(commit: str, folder: Path) -> None:
-    """Put that release's sources there."""
-    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        unavailable(f"{commit[:7]} is not in this copy's history")
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-
-
 @asynccontextmanager
 async def network_of(commit: str, folder: Path) -> AsyncIterator[OldNetwork]:
     """Start that release's network with its own code."""
-    unpack(commit, folder)
+    unpack_release(commit, folder)
     release = {**os.environ, "PYTHONPATH": str(folder), "HOURGLASS_ANVIL": find_anvil()}
     process = await asyncio.create_subprocess_exec(
         released_python(),

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from support.folders import ROOT
@@ -33,10 +34,10 @@ def releases_since(commit: str) -> tuple[str, ...]:
     return RELEASES[RELEASES.index(commit) :]
 
 
-def unpack_release(commit: str, folder: Path) -> Path:
-    """Write the release's packages into an existing folder, and return that folder."""
+def unpack_release(commit: str, folder: Path, also: Sequence[str] = ()) -> Path:
+    """Write the release's packages and the paths in `also` into an existing folder, and return that folder."""
     listed = subprocess.run(
-        ["git", "ls-tree", "--name-only", commit, *PACKAGED], cwd=ROOT, capture_output=True, text=True
+        ["git", "ls-tree", "--name-only", commit, *PACKAGED, *also], cwd=ROOT, capture_output=True, text=True
     )
     if listed.returncode:
         unavailable(f"{commit} is not in this copy's history")

@@ -14,8 +14,7 @@ from pathlib import Path
 
 import pytest
 from support import samples
-from support.released_code import released_python
-from support.system_tools import unavailable
+from support.released_code import released_python, unpack_release
 from support.waiting import TIMEOUT_S
 
 from agent.signer.client import RemoteSigner
@@ -82,14 +81,7 @@ show(first, second)
 
 
 def unpack(commit: str, folder: Path) -> Path:
-    packages = ("agent", "aggregator", "hourglass", "messages", "tests")
-    archive = subprocess.run(
-        ["git", "archive", commit, *packages], cwd=ROOT, capture_output=True, check=False
-    )
-    if archive.returncode:
-        unavailable(f"{commit} is not in this copy's history")
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    return folder
+    return unpack_release(commit, folder, also=("tests",))
 
 
 @asynccontextmanager

@@ -92,10 +92,9 @@ async def subscribed(node: NatsBus, stream: str, consumer: str) -> AsyncIterator
 
 
 async def cancel_task(task: asyncio.Task[None]) -> None:
-    """Cancel a task until it ends. Before Python 3.12, a cancellation that coincides with a result is lost."""
-    while not task.done():
-        task.cancel()
-        await asyncio.wait((task,), timeout=0.5)
+    """Cancel a task, and wait until it has ended."""
+    task.cancel()
+    await asyncio.wait((task,))
 
 
 async def next_of(received: asyncio.Queue[Any]) -> tuple[str, bytes]:
