@@ -14,6 +14,7 @@ from pathlib import Path
 
 from agent.egress.config import SecretConfig
 from agent.egress.secret_history import MAX_BACKSLASHES, SCHEME, SecretHistory, WireForm
+from hourglass.common.file_presence import is_regular_file
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.cpu_budget import Steps
@@ -168,7 +169,7 @@ def scrub(text: str, secrets: Sequence[SecretHistory]) -> Steps[str]:
 
 def _read_file(path: Path) -> str:
     try:
-        is_file = path.is_file()  # opening a pipe would block the agent
+        is_file = is_regular_file(path)  # opening a pipe would block the agent
     except OSError as error:
         raise unusable_key_error(f"{path}: {error.strerror}.") from None
     if not is_file:

@@ -57,7 +57,7 @@ from agent.journal.rows import (
 from agent.journal.schema import SLOT_COLUMNS, prepare_schema, sqlite_version_hint
 from agent.journal.slot_filter import SlotFilter
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.common.file_presence import is_present
+from hourglass.common.file_presence import is_folder, is_present
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.runtime.disk_sync import SQLITE_PRAGMAS
@@ -129,7 +129,9 @@ class Journal:
         connection: sqlite3.Connection | None = None
         opened: Journal | None = None
         lock = threading.RLock()
-        if not path.parent.is_dir():
+        with _translate_storage_errors(path, OSError):
+            has_folder = is_folder(path.parent)
+        if not has_folder:
             detail = f"{path}: the folder {path.parent} does not exist."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
         try:

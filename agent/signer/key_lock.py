@@ -22,6 +22,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from agent.signer.signer import OperatorKeys
+from hourglass.common.file_presence import is_folder
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
@@ -36,7 +37,8 @@ def lock_keys(keys: OperatorKeys, chain_id: int, folder: Path | None = None) -> 
     """Lock the signing keys, and the operator's place in their operator sets, for the duration of the context.
 
     `folder` must be the same for all processes on the host, and defaults to the system's temporary directory. Raises
-    ConfigError(KEY_IN_USE) if another process holds a lock, or INVALID_CONFIG if the folder does not exist.
+    ConfigError(KEY_IN_USE) if another process holds a lock, or INVALID_CONFIG if the folder does not exist. Raises
+    OSError if the folder cannot be reached.
     """
     names = {
         **{
@@ -54,7 +56,7 @@ def lock_keys(keys: OperatorKeys, chain_id: int, folder: Path | None = None) -> 
             for operator_set in (*keys.bls, *keys.ecdsa)
         },
     }
-    if not _lock_folder(folder).is_dir():
+    if not is_folder(_lock_folder(folder)):
         raise ConfigError(Reason.INVALID_CONFIG, f"key_locks: the folder {folder} does not exist.")
     with ExitStack() as held:
         locked: set[bytes] = set()

@@ -4,6 +4,7 @@ import os
 import tomllib
 from pathlib import Path
 
+from hourglass.common.file_presence import is_regular_file
 from hourglass.secrets.files import decode_text
 from hourglass.settings.usage_errors import value_errors
 
@@ -18,7 +19,7 @@ def foundry_output(folder: Path) -> tuple[Path, str]:
     """
     path = folder / SETTINGS
     own_output = folder / "out"
-    if not path.is_file():
+    if not is_regular_file(path):
         nested = sorted(folder.glob(f"*/{SETTINGS}"))
         # Other tools also write to `out/`: only Foundry's layout takes precedence over a subfolder.
         if not nested or any(own_output.glob("**/*.sol/*.json")):

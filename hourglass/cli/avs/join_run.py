@@ -37,6 +37,7 @@ from hourglass.cli.common.node_network import find_account_key
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note, print_warning
 from hourglass.cli.common.sending import create_payer
+from hourglass.common.file_presence import is_present
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import ChainError
 from hourglass.operations.network_config import NetworkConfig
@@ -83,7 +84,7 @@ class JoinRun:
             await warn_about_endpoints(EndpointNeeds(Role.operator, source, config.chain), config.chains)
             exposures = await await_with_progress("Reading the slashing terms", self._exposures(source, core))
             # An agent may already run with existing settings, so only its operator may add the setting to those.
-            if list_judges(exposures) and not self.home.settings_file.exists():
+            if list_judges(exposures) and not is_present(self.home.settings_file):
                 values["committed_to_judge"] = True
                 config = config.model_copy(update={"committed_to_judge": True})
             if self.safe and not await is_safe(rpc, self.safe.address):

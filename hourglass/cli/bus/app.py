@@ -25,6 +25,7 @@ from hourglass.cli.common.key_files import write_private_file
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_warning
+from hourglass.common.file_presence import is_present
 from hourglass.errors import BusError
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from messages.node_permissions import bucket_admin_name
@@ -43,7 +44,7 @@ async def buckets(
 
     Run this command after adding an author or changing `--bucket-mib`, and after the bus has lost its storage.
     """
-    if not (folder / NODES).exists():
+    if not is_present(folder / NODES):
         raise invalid_config_error(f"{folder} has no bus: `hourglass bus init` sets one up.")
     options = load_options(folder, {})
     topology = options.build_topology()
@@ -53,12 +54,12 @@ async def buckets(
         name = bucket_admin_name(creator)
         seed = folder / "nodes" / name / SEED
         authority = folder / AUTHORITY
-        if not seed.exists():
+        if not is_present(seed):
             raise invalid_config_error(
                 f"{seed} is missing. Restore it, or delete {name} from {folder / NODES}, run `hourglass bus init` "
                 "again and reload the servers."
             )
-        tls = BusTlsConfig(ca_file=authority if authority.exists() else None)
+        tls = BusTlsConfig(ca_file=authority if is_present(authority) else None)
         config = BusConfig(url=topology.urls(name), nkey_seed_file=seed, tls=tls)
         try:
             with show_progress(f"Configuring the bucket of {creator}"):
@@ -84,7 +85,7 @@ def key(
     Send the public key only to the bus administrator. Keep the private key file on this host, and set
     `bus.nkey_seed_file` to its path.
     """
-    if not file.exists():
+    if not is_present(file):
         write_private_file(file, f"{new_seed()}\n".encode())
     show_record(output, {"public key": public_key(file)})
 

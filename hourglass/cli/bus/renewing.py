@@ -19,6 +19,7 @@ from hourglass.bus.topology import Server
 from hourglass.cli.bus.saved_options import load_options
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
+from hourglass.common.file_presence import is_present
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
@@ -41,7 +42,7 @@ def renew(
     """
     folder = folder.resolve()
     topology = load_options(folder, {}).build_topology()
-    if not (folder / NODES).exists():
+    if not is_present(folder / NODES):
         raise invalid_config_error(f"{folder} has no bus: `hourglass bus init` sets one up.")
     renewed = ServerFiles.open(folder, topology, datetime.now(UTC)).renew()
     expires_at = int(expiry_of(renewed[0].read_bytes()).timestamp())

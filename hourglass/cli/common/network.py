@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from hourglass.cli.common.network_trust import require_own_secrets
+from hourglass.common.file_presence import is_regular_file
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.project.trusted_files import (
     require_trusted_owner,
@@ -99,7 +100,7 @@ def _discover_network_file() -> Path | None:
     """
     here = Path.cwd()
     for folder in (here, *here.parents):
-        if (folder / DEFAULT_NETWORK_FILE).is_file():
+        if is_regular_file(folder / DEFAULT_NETWORK_FILE):
             require_trusted_owner((folder / DEFAULT_NETWORK_FILE,), allow=folder / DEFAULT_NETWORK_FILE)
             return folder / DEFAULT_NETWORK_FILE
     return None

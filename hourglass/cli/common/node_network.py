@@ -9,6 +9,7 @@ from typing import ClassVar
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.common.file_presence import is_present
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.settings.loading import load_node_settings, load_settings
 from hourglass.settings.types import ChecksummedAddress
@@ -54,7 +55,7 @@ def network_of_agent(config: AgentConfig, path: Path) -> AgentNetwork:
 
 def find_account_key(config: AgentConfig, path: Path) -> KeyConfig | None:
     """Return the key of the operator's account, if this machine has it. Raises ConfigError."""
-    if config.operator_key or not (noted := path.with_name(ACCOUNT_FILE)).exists():
+    if config.operator_key or not is_present(noted := path.with_name(ACCOUNT_FILE)):
         return config.operator_key
     key = load_settings(noted, KeyConfig)
     return key if key.file is None or key.file.exists() else None

@@ -11,6 +11,7 @@ from pathlib import Path
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import DevkitContext, Layer, ProjectSettings
 from hourglass.common.bounded_json import parse_json
+from hourglass.common.file_presence import is_present
 from hourglass.project.foundry_output import foundry_output
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.secrets.redaction import redact
@@ -90,7 +91,7 @@ class FoundryScripts:
 
 
 def _read_output(root: Path, path: Path) -> list[dict[str, str]]:
-    if not path.exists():
+    if not is_present(path):
         return []
     try:
         listed = parse_json(path.read_bytes())["addresses"]

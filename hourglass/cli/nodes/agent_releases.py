@@ -24,6 +24,7 @@ from hourglass.cli.common.output import Format, Output, print_rows, print_wrappe
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
 from hourglass.common.bounded_json import parse_json
+from hourglass.common.file_presence import is_folder
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
@@ -326,7 +327,7 @@ def _missing_settings(release: KnownRelease, bundle: Bundle) -> list[str]:
 
 
 def _decide(folder: CreatorFolder, digest: bytes, decision: Decision) -> None:
-    if not folder.directory.is_dir():
+    if not is_folder(folder.directory):
         # A relative path or a typo would otherwise record the decision where the agent never looks.
         raise invalid_config_error(
             f"releases.directory: {folder.directory.absolute()} does not exist. Run the command on the agent's "
