@@ -199,11 +199,12 @@ clean: ## Remove the installed tools and environments
 	@VENV=.setup/lowest; $(INSTALL) --no-deps --require-hashes -r requirements/lowest.txt
 	@touch $@
 
-# The compatibility tests run earlier releases as their images did: on Python 3.11, with the last release's lock files.
-.setup/released/ready: .setup/run deploy/previous-release
+# The compatibility tests run earlier releases as their images did: on Python 3.11, with the lock files of 0.9.0.
+# That is the last release on 3.11, so the commit does not follow deploy/previous-release.
+.setup/released/ready: .setup/run
 	@echo "Setting up: the environment of earlier releases"
 	@$(BIN)/uv venv -q --clear --seed --no-project --python 3.11 .setup/released
-	@for lock in build run client wasm dev; do git show $$(cat deploy/previous-release):requirements/$$lock.txt > .setup/released/$$lock.txt || exit; done
+	@for lock in build run client wasm dev; do git show e86bcb3c1:requirements/$$lock.txt > .setup/released/$$lock.txt || exit; done
 	@VENV=.setup/released; $(INSTALL) --require-hashes -r $$VENV/build.txt
 	@VENV=.setup/released; $(INSTALL) --no-build-isolation --require-hashes -r $$VENV/run.txt -r $$VENV/client.txt -r $$VENV/dev.txt
 	@touch $@
