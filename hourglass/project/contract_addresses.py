@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from hourglass.common.bounded_json import parse_json
-from hourglass.common.file_presence import is_present
+from hourglass.common.file_presence import is_present, is_regular_file
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
 from hourglass.project.trusted_files import require_trusted_owner
@@ -164,7 +164,7 @@ def _record_lookup(address: Address, folder: Path, name: str, chain_id: int) -> 
 
 def project_folder(start: Path) -> Path:
     """Return the nearest folder at or above `start` that contains `hourglass.yaml`, or `start` if there is none."""
-    return next((path for path in (start, *start.parents) if (path / PROJECT).is_file()), start)
+    return next((path for path in (start, *start.parents) if is_regular_file(path / PROJECT)), start)
 
 
 def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:

@@ -9,7 +9,8 @@ from agent.journal.reader import JournalState, inspect_journal
 from agent.signer.key_lock import get_lock_time
 from aggregator.config import AggregatorConfig
 from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
+from hourglass.checks.results import UNREACHABLE_ADVICE, CheckResult, CheckStatus, fails, passes, stops, warns
+from hourglass.common.file_presence import is_folder
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import HourglassError, SignerError
 from hourglass.reasons import Reason
@@ -41,10 +42,15 @@ async def check_journal(resources: NodeResources) -> AsyncIterator[CheckResult]:
         return
     path = settings.journal
     folder = path.resolve().parent
+    try:
+        has_folder = is_folder(folder)
+    except OSError as error:
+        yield stops(f"The folder {folder} cannot be reached: {error.strerror}.", advice=UNREACHABLE_ADVICE)
+        return
     unwritable = [
         candidate for candidate in (folder, path) if candidate.exists() and not os.access(candidate, os.W_OK)
     ]
-    if not folder.is_dir():
+    if not has_folder:
         yield stops(f"The folder {folder} does not exist.", advice="Create it on a durable disk.")
     elif unwritable:
         message = f"This user may not write to {unwritable[0]}."

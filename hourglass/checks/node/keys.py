@@ -13,7 +13,8 @@ from aggregator.console.access import ConsoleAccess
 from hourglass.bls.selection import select_backend
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.checks.node.resources import NetworkNodeConfig, NodeResources
-from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, warns
+from hourglass.checks.results import UNREACHABLE_ADVICE, CheckResult, CheckStatus, passes, stops, warns
+from hourglass.common.file_presence import is_folder
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
@@ -50,7 +51,12 @@ async def check_key_lock_folder(resources: NodeResources) -> AsyncIterator[Check
     if isinstance(settings, AgentConfig) and settings.signer is not None:
         return  # the remote signer holds the keys and their locks
     folder = settings.key_locks
-    if not folder.is_dir():
+    try:
+        has_folder = is_folder(folder)
+    except OSError as error:
+        yield stops(f"The folder {folder} cannot be reached: {error.strerror}.", advice=UNREACHABLE_ADVICE)
+        return
+    if not has_folder:
         advice = "Create or mount one folder for all processes of this machine."
         yield stops(f"The folder {folder} does not exist.", advice=advice)
     elif not os.access(folder, os.W_OK | os.X_OK):

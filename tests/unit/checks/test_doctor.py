@@ -339,3 +339,14 @@ async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | N
         examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=keys))
         (found,) = [result async for result in check_running_node(examined)]
     assert (found.verdict, found.reason) == ((PASSES, None) if reason is None else (FAILS, reason))
+
+
+async def test_an_unreachable_folder_is_not_called_missing(tmp_path: Path) -> None:
+    """An operator who followed the advice to create the folder could start with an empty journal."""
+    folder = tmp_path / "link"
+    folder.symlink_to("x" * 300)  # this fails for root too, unlike a folder that may not be searched
+    (check,) = (check for check in CHECKS if check.name == "key locks")
+    node = AgentConfig.model_validate(AGENT | {"key_locks": folder})
+    locks = [result async for result in check.run(cast(NodeResources, SimpleNamespace(settings=node)))]
+    found = [*locks, *(await journal_of(folder)).values()]
+    assert [(result.verdict, "too long" in result.seen) for result in found] == [(STOPS, True)] * 2

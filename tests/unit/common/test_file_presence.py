@@ -9,7 +9,7 @@ from hourglass.cli.avs.files import load_avs
 from hourglass.cli.common.network import DEFAULT_NETWORK_FILE, find_network
 from hourglass.common.file_presence import is_folder, is_present, is_regular_file
 from hourglass.errors import HourglassError
-from hourglass.project.contract_addresses import ADDRESSES, read_addresses
+from hourglass.project.contract_addresses import ADDRESSES, project_folder, read_addresses
 from hourglass.project.foundry_output import foundry_output
 
 UNREACHABLE = "x" * 300
@@ -35,6 +35,7 @@ def test_only_a_missing_file_is_absent(tmp_path, test, found) -> None:
         ("journal.db", inspect_journal),
         (ADDRESSES, lambda path: read_addresses(path.parent, 1)),
         ("avs.yaml", load_avs),
+        ("hourglass.yaml", lambda path: project_folder(path.parent)),
         ("api.key", _read_file),
         ("foundry.toml", lambda path: foundry_output(path.parent)),
         ("journals", lambda path: Journal.open(path / "journal.db").__enter__()),
