@@ -152,3 +152,33 @@ async def test_phases_with_a_default_argument_certify_their_own_values() -> None
 def test_a_loop_without_names_is_told_to_name_its_phases() -> None:
     with pytest.raises(DefinitionError, match="`name=`"):
         load(block(FOR, phase("market").replace(", name=market", "")))
+
+
+TYPED_LOOP = (
+    "from typing import Annotated\nhandlers = {}\nfor market, Result in zip(MARKETS, (int, bool, bool)):"
+)
+REGISTER = "flow.immediate(timeout=60, name=market)(handlers[market])"
+
+
+def typed_handler(annotation: str) -> str:
+    return f"async def part(ctx: Context) -> {annotation}: ...\nhandlers[market] = part"
+
+
+@pytest.mark.parametrize("annotation", ["Result", "Annotated[Result, 'note']"])
+def test_a_return_type_that_is_read_after_its_loop_is_reported(annotation: str) -> None:
+    (finding,) = findings(block(TYPED_LOOP, typed_handler(annotation)) + block(FOR, REGISTER))
+    assert "`Result` " in finding
+    assert "ETH, BTC, SOL all got the result type bool" in finding
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        block(TYPED_LOOP, typed_handler("Result"), REGISTER),
+        block(TYPED_LOOP, typed_handler("int")) + block(FOR, REGISTER),
+        block(TYPED_LOOP, typed_handler("Result").replace("...", "...  # hourglass: ignore"))
+        + block(FOR, REGISTER),
+    ],
+)
+def test_a_return_type_that_is_the_intended_one_has_no_finding(source: str) -> None:
+    assert findings(source) == []

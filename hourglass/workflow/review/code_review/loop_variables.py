@@ -4,6 +4,7 @@ import ast
 from collections.abc import Iterator
 from dataclasses import replace
 from types import CodeType, FunctionType
+from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.instructions import list_instructions
@@ -17,7 +18,7 @@ from hourglass.workflow.review.code_review.review import (
     body_of,
     entry_points_of,
 )
-from hourglass.workflow.review.code_review.rules import LOOP_VARIABLE
+from hourglass.workflow.review.code_review.rules import LOOP_RETURN_TYPE, LOOP_VARIABLE
 
 LOOPS = ast.For | ast.While | ast.ListComp | ast.DictComp | ast.GeneratorExp
 _SharedRead = tuple[str, ast.Name, int, str]
@@ -27,6 +28,11 @@ _SharedRead = tuple[str, ast.Name, int, str]
 def review_loops(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
     """Yield a finding for each read of a loop's variable that several phases share."""
     sources = SourceCache(read)
+    yield from _review_values(workflow, sources)
+    yield from _review_return_types(workflow, sources)
+
+
+def _review_values(workflow: Workflow, sources: SourceCache) -> Iterator[CodeFinding]:
     readers = dict[_SharedRead, list[str]]()
     for phase in workflow.phases:
         for shared in _find_loop_reads([start for start, _, _ in entry_points_of(phase)], sources):
@@ -38,6 +44,29 @@ def review_loops(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
                 LOOP_VARIABLE, explanation=explanation, remedy=LOOP_VARIABLE.remedy.format(node.id)
             )
             yield CodeFinding(file, node.lineno, node.id, rule)
+
+
+def _review_return_types(workflow: Workflow, sources: SourceCache) -> Iterator[CodeFinding]:
+    """Find return annotations that name a loop's variable, and gave all their phases one type.
+
+    Python evaluates an annotation when the phase is registered, which can be after the loop has ended.
+    """
+    definitions = dict[tuple[str, ast.AsyncFunctionDef], list[Phase[Any]]]()
+    for phase in workflow.phases:
+        handler = ResolvedName("", phase.handler).python_function()
+        if handler and isinstance(node := sources.find_user_function(handler, handler), ast.AsyncFunctionDef):
+            definitions.setdefault((handler.__code__.co_filename, node), []).append(phase)
+    for (file, node), phases in definitions.items():
+        types = {phase.value_type.abi for phase in phases}
+        if node.returns is None or node.decorator_list or len(phases) == 1 or len(types) > 1:
+            continue
+        varying = set(_varying_names(sources.trees[file], node, set()))
+        names = ", ".join(phase.name for phase in phases)
+        explanation = LOOP_RETURN_TYPE.explanation.format(phases=names, abi=types.pop())
+        rule = replace(LOOP_RETURN_TYPE, explanation=explanation)
+        for use in ast.walk(node.returns):
+            if isinstance(use, ast.Name) and use.id in varying and not sources.is_suppressed(file, use, rule):
+                yield CodeFinding(file, use.lineno, use.id, rule)
 
 
 def _find_loop_reads(starts: list[object], sources: SourceCache) -> Iterator[_SharedRead]:

@@ -91,6 +91,11 @@ LOOP_VARIABLE = CodeRule(
     "is read after its loop has ended, so the phases {phases} all get its last value, {value}",
     "add the parameter `{0}={0}` to the function that reads it, or create each phase in a factory function",
 )
+LOOP_RETURN_TYPE = CodeRule(
+    "loop_variable",
+    "is read only when a phase is registered, and the phases {phases} all got the result type {abi}",
+    "register each handler inside the loop that defines it, or write the type out",
+)
 DROPPED_CONDITION = CodeRule(
     "dropped_condition",
     "is evaluated by Python when the file loads, so only one side becomes the condition",
