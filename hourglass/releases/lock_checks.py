@@ -124,6 +124,15 @@ def _without_wheel(lock: Lock, platform: OperatorPlatform) -> str:
     )
 
 
+def declares_python(pyproject: bytes, python: str) -> bool:
+    """Return True if `pyproject.toml` is valid and has a `requires-python` that allows this version."""
+    try:
+        allowed = SpecifierSet(tomllib.loads(decode_text(pyproject))["project"]["requires-python"])
+        return f"{python}.{TYPICAL_PATCH}" in allowed
+    except ValueError, TypeError, AttributeError, LookupError:
+        return False
+
+
 def check_declared(lock: Lock, pyproject: bytes, python: str) -> Iterator[str]:
     """Yield a warning if `pyproject.toml` has dependencies that the lock file does not satisfy."""
     platform = OperatorPlatform(python)

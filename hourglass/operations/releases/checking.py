@@ -28,6 +28,7 @@ from hourglass.releases.lock_checks import (
     check_declared,
     check_export,
     check_platforms,
+    declares_python,
 )
 from hourglass.releases.lock_files import REQUIREMENTS, UV_LOCK, Lock
 from hourglass.releases.manifest import Dependency
@@ -39,6 +40,8 @@ from hourglass.releases.text import escaped, quoted
 MAX_LISTED_FILES = 20
 OLDEST_MINOR_VERSION = 14
 """The oldest Python 3 that runs this version. It evaluates annotations later than earlier ones, and parses more."""
+FORMER_DEFAULT_PYTHON = "3.11"
+"""The default of `release.python` up to 0.9.0, whose projects state it only in `requires-python`."""
 
 
 async def check_bundle(
@@ -64,7 +67,7 @@ async def check_bundle(
         *check_patterns(folder, config, bundle.files),
         *_check_ignored(folder, bundle),
         *_check_lock(folder, lock, python),
-        *_check_older_python(python),
+        *_check_older_python(folder, config),
         *_check_paths(folder, bundle, uses.paths),
         *(
             f"{use.place}: Python {python}, which operators run, cannot parse this: {use.name}."
@@ -97,13 +100,21 @@ async def check_bundle(
     progress.warn(*filter(None, [failure]), *_check_imports(uses.imports, packages))
 
 
-def _check_older_python(python: str) -> Iterator[str]:
-    """Warn if operators run a Python that cannot run this build, because no check here then shows that code loads."""
-    if int(python.partition(".")[2]) < OLDEST_MINOR_VERSION:
-        yield (
-            f"`release.python` is {python}, but this build cannot check that the code loads on a Python before "
-            f"3.{OLDEST_MINOR_VERSION}. Until those operators have upgraded, build and publish with Hourglass 0.9.0."
-        )
+def _check_older_python(folder: Path, config: ReleaseConfig) -> Iterator[str]:
+    """Warn if operators may run a Python that cannot run this build, so that no check here shows that code loads."""
+    limit = (
+        f"this build cannot check that the code loads on a Python before 3.{OLDEST_MINOR_VERSION}. Until all operators "
+        "have upgraded, build and publish with Hourglass 0.9.0."
+    )
+    if int(config.python.partition(".")[2]) < OLDEST_MINOR_VERSION:
+        yield f"`release.python` is {config.python}, but {limit}"
+    elif "python" not in config.model_fields_set:
+        with suppress(OSError):
+            if declares_python((folder / PYPROJECT).read_bytes(), FORMER_DEFAULT_PYTHON):
+                yield (
+                    f"{PYPROJECT} allows Python {FORMER_DEFAULT_PYTHON}, but {limit} Afterwards, set "
+                    f'`requires-python = ">={config.python}"`.'
+                )
 
 
 def require_locked_imports(bundle: Bundle) -> None:

@@ -224,14 +224,26 @@ def test_requirements_without_a_wheel_for_the_operators_python_get_a_warning(
     assert "no wheel of units==1.0 for Python 3.10" in built.stderr
 
 
-@pytest.mark.parametrize(("python", "warns"), [("3.11", True), ("3.14", False)])
+@pytest.mark.parametrize(
+    ("release", "required", "warns"),
+    [
+        ("{python: '3.11'}", "'>=3.14'", True),
+        ("{python: '3.14'}", "'>=3.11'", False),
+        ("{}", "'>=3.11'", True),
+        ("{}", "'>=3.14'", False),
+        ("{}", "'recent'", False),
+        ("{}", "3.11", False),
+    ],
+)
 def test_a_build_for_an_older_python_says_what_it_cannot_check(
-    tmp_path: Path, python: str, warns: bool
+    tmp_path: Path, release: str, required: str, warns: bool
 ) -> None:
     files = {
-        "hourglass.yaml": f"workflows: [workflow.py]\nrelease: {{python: '{python}'}}\n",
+        "hourglass.yaml": f"workflows: [workflow.py]\nrelease: {release}\n",
+        "pyproject.toml": f"[project]\nrequires-python = {required}\n",
         "workflow.py": WORKFLOW.format(name="first"),
         "helper.py": "ANSWER = 42\n",
     }
     built = run("release", "build", cwd=write_project(tmp_path, files))
+    assert built.returncode == 0, built.stderr
     assert ("cannot check that the code loads" in " ".join(built.stderr.split())) == warns
