@@ -478,10 +478,9 @@ async def run_payouts(world: SimulatedNetwork) -> None:
             aggregator.kill(0)
     await _skip(PAYOUT_WAIT_S)
     await _wait_for_aggregators(vault.unpaid_pools)
-    # A skip mines no blocks. Without these, a report would still lack its confirmations an hour later.
-    await asyncio.sleep(max(world.checker.ticks.aggregator_confirmations.values()) * BLOCK_S)
-    # An idle aggregator searches for the others' reports once an hour.
-    for seconds in (HOUR_S, CORRECTION_WAIT_S):
+    # An idle aggregator searches for the others' reports once an hour. A skip mines no blocks, so the first search can
+    # come before the aggregator has seen or confirmed the report's block.
+    for seconds in (HOUR_S, HOUR_S, CORRECTION_WAIT_S):
         if vault.open_reports():
             await _skip(seconds)
             await _wait_for_aggregators(vault.open_reports)
