@@ -2,8 +2,9 @@
 
     PYTHONPATH=tests python -m soak [STEP ...]
 
-Steps that depend on real time run first, each alone. The others then run side by side, so that no core is idle. The run
-continues after a failed step, and ends with a table of each step's duration and result. No step repeats a test of
+Steps that depend on real time run first, one after another. The simulations in memory run beside them at idle priority,
+so they get only the CPU time that is left over. The remaining steps then run side by side, so that no core is idle. The
+run continues after a failed step, and ends with a table of each step's duration and result. No step repeats a test of
 `.ci/run` unchanged. To run longer, set SEEDS (simulations), LIVES (for each template), OUTAGES (cases of the sweep),
 INPUTS (for each decoder) and SECONDS_TO_RUN (each run of real processes).
 
@@ -65,19 +66,23 @@ REAL_TIME_STEPS: dict[str, tuple[str, ...]] = {
     "endurance": (PYTHON, "-m", "e2e.chaos.endurance", "--seconds", SECONDS),
     "mutants": (PYTHON, "-m", "mutants"),
 }
-"""The steps that have deadlines or measure delays, which another step's load would falsify."""
+"""The steps that have deadlines or measure delays, which load of the same priority would falsify."""
 COMPUTING_STEPS: dict[str, tuple[str, ...]] = {
     "proofs": (PYTHON, "-m", "proofs"),
     # A tick of every second makes this stream six times as costly as the template's other one.
     "markets": (PYTHON, "-m", "life", "markets", "--days", "20"),
     "two-chains": (PYTHON, "-m", "life", "two-chains", "--seeds", os.environ.get("LIVES", "1")),
-    "outages": (PYTHON, "-m", "outages", "--seed", "1", "--cases", os.environ.get("OUTAGES", "500")),
     "lives": (PYTHON, "-m", "life", "--seeds", os.environ.get("LIVES", "1")),
+}
+"""The steps that load only slows down. Those that use one core come first, so that the others fill the gaps."""
+BACKGROUND_STEPS: dict[str, tuple[str, ...]] = {
+    "outages": (PYTHON, "-m", "outages", "--seed", "1", "--cases", os.environ.get("OUTAGES", "500")),
     "handovers": (HOURGLASS, "sim", "--own-tables", "--seeds", "60", "--operators", "5", "--phases", "2"),
     "simulation": (HOURGLASS, "sim", "--seeds", SEEDS, "--operators", "5", "--phases", "6"),
 }
-"""The steps that load only slows down. Those that use one core come first, so that the others fill the gaps."""
-STEPS = REAL_TIME_STEPS | COMPUTING_STEPS
+"""The steps without any timeout on the real clock, which can therefore wait for a core indefinitely."""
+IDLE_PRIORITY = ("chrt", "--idle", "0")
+STEPS = REAL_TIME_STEPS | COMPUTING_STEPS | BACKGROUND_STEPS
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,15 +116,16 @@ def write(text: str) -> None:
     sys.stdout.flush()
 
 
-def run(name: str, *, is_alone: bool) -> StepResult:
-    """Run one step. Unless it runs alone, each line of its output begins with its name."""
+def run(name: str, *, has_prefix: bool) -> StepResult:
+    """Run one step. With `has_prefix`, each line of its output begins with its name."""
     write(f"\n── {name}: {' '.join(STEPS[name])}\n")
     settings = {"PATIENCE": "4", "PYTHONPATH": f"{ROOT / 'tests'}"} | os.environ
-    output = None if is_alone else subprocess.PIPE
-    errors = None if is_alone else subprocess.STDOUT
+    output = subprocess.PIPE if has_prefix else None
+    errors = subprocess.STDOUT if has_prefix else None
+    command = (*IDLE_PRIORITY, *STEPS[name]) if name in BACKGROUND_STEPS else STEPS[name]
     begun = time.monotonic()
     with subprocess.Popen(
-        STEPS[name], cwd=ROOT, env=settings, stdout=output, stderr=errors, text=True, errors="replace"
+        command, cwd=ROOT, env=settings, stdout=output, stderr=errors, text=True, errors="replace"
     ) as step:
         for line in step.stdout or ():
             write(f"{name}: {line}")
@@ -136,11 +142,11 @@ def list_passed(progress: Path | None) -> list[StepResult]:
     ]
 
 
-def run_and_record(name: str, progress: Path | None, *, is_alone: bool) -> StepResult:
+def run_and_record(name: str, progress: Path | None, *, has_prefix: bool) -> StepResult:
     """Run a step, and record its outcome in `progress`."""
     if progress is not None:
         (progress / name).unlink(missing_ok=True)
-    result = run(name, is_alone=is_alone)
+    result = run(name, has_prefix=has_prefix)
     # A step proves nothing about the commit if someone has edited a file meanwhile.
     if progress is not None and result.code == 0 and find_progress_folder() == progress:
         progress.mkdir(parents=True, exist_ok=True)
@@ -148,10 +154,17 @@ def run_and_record(name: str, progress: Path | None, *, is_alone: bool) -> StepR
     return result
 
 
-def run_side_by_side(names: Sequence[str], progress: Path | None) -> list[StepResult]:
-    """Run one step for each core at a time."""
-    with ThreadPoolExecutor(CORES) as pool:
-        return list(pool.map(partial(run_and_record, progress=progress, is_alone=len(names) == 1), names))
+def run_steps(names: Sequence[str], progress: Path | None) -> list[StepResult]:
+    """Run the real-time steps and then the computing steps, with the background steps beside them throughout."""
+    background = [name for name in names if name in BACKGROUND_STEPS]
+    computing = [name for name in names if name in COMPUTING_STEPS]
+    real_time = [name for name in names if name not in (*background, *computing)]
+    run_beside_others = partial(run_and_record, progress=progress, has_prefix=len(names) > 1)
+    # Every background step starts at once, so that none is still queued when Ctrl-C interrupts the others.
+    with ThreadPoolExecutor(len(background) or 1) as background_pool, ThreadPoolExecutor(CORES) as pool:
+        background_results = background_pool.map(run_beside_others, background)
+        results = [run_and_record(name, progress, has_prefix=False) for name in real_time]
+        return [*results, *pool.map(run_beside_others, computing), *background_results]
 
 
 def build_summary(results: Sequence[StepResult]) -> Table:
@@ -176,10 +189,7 @@ def main() -> int:
     for passed in results:
         write(f"── {passed.name}: not repeated, because it has passed on this commit\n")
         wanted.remove(passed.name)
-    results += [
-        run_and_record(name, progress, is_alone=True) for name in wanted if name not in COMPUTING_STEPS
-    ]
-    results += run_side_by_side([name for name in wanted if name in COMPUTING_STEPS], progress)
+    results += run_steps(wanted, progress)
     Console().print(build_summary(results))
     if any(step.code for step in results):
         return 1

@@ -30,12 +30,15 @@ def checkout(tmp_path, monkeypatch):
 
 @pytest.fixture
 def run_soak(monkeypatch, checkout):
-    def run(real_time, computing, *names):
+    def run(real_time, computing, *names, background=None):
+        background = background or {}
         steps = {
-            name: ("timeout", "20", "sh", "-c", script) for name, script in (real_time | computing).items()
+            name: ("timeout", "20", "sh", "-c", script)
+            for name, script in (real_time | computing | background).items()
         }
         monkeypatch.setattr(soak, "STEPS", steps)
         monkeypatch.setattr(soak, "COMPUTING_STEPS", {name: steps[name] for name in computing})
+        monkeypatch.setattr(soak, "BACKGROUND_STEPS", {name: steps[name] for name in background})
         monkeypatch.setattr(soak, "CORES", 2)
         monkeypatch.setattr(sys, "argv", ["soak", *names])
         return soak.main()
@@ -53,14 +56,30 @@ def test_computing_steps_run_side_by_side_after_the_real_time_steps(run_soak, tm
     assert "reader: hello\n" in capfd.readouterr().out
 
 
-@pytest.mark.parametrize("failing", ["alone", "left", "right"])
-def test_a_failed_step_fails_the_run_and_stops_no_other_step(run_soak, failing, capfd):
-    scripts = {name: "exit 3" if name == failing else "true" for name in ("alone", "left", "right")}
+def test_only_background_steps_have_idle_priority_and_overlap_a_real_time_step(run_soak, tmp_path, capfd):
+    fifo = tmp_path / "fifo"
+    os.mkfifo(fifo)
+    priority = "chrt --pid $$ | grep -o 'SCHED_[A-Z]*'"
+    own = subprocess.check_output(priority, shell=True, text=True)
+    real_time = {"timed": f"(cat '{fifo}'; {priority}) > '{tmp_path}/timed'"}
+    background = {"filler": f"echo hello > '{fifo}'; {priority}"}
 
-    assert run_soak({"alone": scripts.pop("alone")}, scripts) == 1
+    assert run_soak(real_time, {"other": priority}, background=background) == 0
+    output = capfd.readouterr().out
+    assert "filler: SCHED_IDLE\n" in output
+    assert (tmp_path / "timed").read_text("utf-8") == f"hello\n{own}"
+    assert f"other: {own}" in output
+
+
+@pytest.mark.parametrize("failing", ["alone", "left", "right", "filler"])
+def test_a_failed_step_fails_the_run_and_stops_no_other_step(run_soak, failing, capfd):
+    scripts = {name: "exit 3" if name == failing else "true" for name in ("alone", "left", "right", "filler")}
+    background = {"filler": scripts.pop("filler")}
+
+    assert run_soak({"alone": scripts.pop("alone")}, scripts, background=background) == 1
     summary = capfd.readouterr().out
     assert summary.count("failed (3)") == 1
-    assert summary.count("green") == 2
+    assert summary.count("green") == 3
 
 
 @pytest.mark.parametrize(
