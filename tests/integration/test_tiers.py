@@ -61,6 +61,12 @@ def test_caught():
 @pytest.mark.processes
 def test_too_much(): test_network()
 """
+FAILING_PROPERTY = """
+from hypothesis import given, strategies
+
+@given(strategies.integers(0, 100))
+def test_property(number): assert number < 10, f"{number} is too large"
+"""
 SAMPLE = "tests/test_sample.py"
 COSTLY, NETWORK = (Tier.SLOW, f"{SAMPLE}::test_costly"), (Tier.NETWORK, f"{SAMPLE}::test_network")
 
@@ -96,6 +102,13 @@ def test_an_undeclared_resource_fails_the_test_and_names_the_mark(tmp_path):
         assert f"::test_{name} - Failed: Mark this test with `pytest.mark.processes`" in output
     assert "::test_too_much - Failed: Mark this test with `pytest.mark.network`" in output
     assert "3 failed, 5 passed" in output
+
+
+def test_a_failing_property_shows_its_counterexample(tmp_path):
+    write_suite(tmp_path, FAILING_PROPERTY)
+    output = run(tmp_path, "pytest").stdout
+    assert "AssertionError: 10 is too large" in output
+    assert "Mark this test" not in output
 
 
 @pytest.mark.parametrize(("share", "rotating"), [("2", ["network"]), ("all", ["costly", "network"])])

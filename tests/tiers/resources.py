@@ -20,8 +20,11 @@ ALLOWED_BY = {
 PROCESS_EVENTS = frozenset(("subprocess.Popen", "os.posix_spawn", "os.fork", "os.forkpty", "os.system"))
 NETWORK_COMMAND = re.compile(r"\bhourglass(\.cli)? (dev|demo|aggregator run)( (?!--help)|$)")
 CHAIN_FIXTURES = frozenset(("shared_chain", "fixed_hour_chain", "two_chains"))
-SYSTEM_PROBES = ("ctypes.util", "platform")
-"""Modules that run a program once per process, in whichever test first imports a library that calls them."""
+SYSTEM_PROBES = ("ctypes.util", "platform", "hypothesis.internal.branches")
+"""Modules that run a program once per process, in whichever test first needs them.
+
+Hypothesis asks Git for the repository's folder when a property fails. Failing the test for that would hide its cause.
+"""
 
 
 @dataclass
