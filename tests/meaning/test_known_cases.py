@@ -478,6 +478,26 @@ def test_a_new_spelling_that_can_never_hold_is_refused_as_such(rules):
 
 
 @pytest.mark.parametrize(
+    "phases",
+    [
+        "signed = conditional(when=all_of(n >= 2**255, result_at_least(n, 0)), timeout=60)",
+        "signed = when(all_of(n >= 2**255, result_above(n, -1)))",
+        "signed = when(result_at_least(n, 0)); huge = when(n >= 2**255, after=[signed])",
+        "signed = when(result_below(n, 0)); huge = otherwise(signed, when=n >= 2**255)",
+    ],
+)
+def test_a_contradiction_that_only_a_misread_sign_causes_names_that_comparison(rules, phases):
+    with pytest.raises(DefinitionError, match=r"phase 'signed': it compares 'n', .* is never negative"):
+        load(phases, "Uint256").flow.compile()
+
+
+def test_an_alternative_that_only_a_misread_sign_rules_out_names_that_comparison(latest_rules):
+    phases = "small = when(n < 2**255); signed = otherwise(small, when=result_at_least(n, 0))"
+    with pytest.raises(DefinitionError, match=r"phase 'signed': it compares 'n', .* is never negative"):
+        load(phases, "Uint256").flow.compile()
+
+
+@pytest.mark.parametrize(
     ("phases", "remedy"),
     [
         (

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.phase_lists import Phases, resolve_phases
 from hourglass.workflow.authoring.triggers import declared_type, describe_function_remedy, number_range
@@ -82,6 +83,12 @@ def _tests_sign(test: ResultCompare) -> bool:
     """Return True for a test that makes sense only on signed numbers."""
     is_at_zero = test.value == 0 and test.comparison in (Comparison.LESS, Comparison.AT_LEAST)
     return is_at_zero or (test.value < 0 and not test.is_unsigned)
+
+
+def refuse_misread_comparisons(phase: Phase[Any], phases: Phases) -> None:
+    """Raise DefinitionError if the chain would misread a test in the condition that the author gave this phase."""
+    for text in find_misread_comparisons(phase, phase._stated.written, phases):
+        raise DefinitionError(f"phase {phase.name!r}: {text}")
 
 
 def find_misread_comparisons(phase: Phase[Any], condition: Condition, phases: Phases) -> Iterator[str]:

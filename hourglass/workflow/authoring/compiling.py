@@ -8,9 +8,9 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase, When
 from hourglass.workflow.authoring.call_expiry import check_attempts_with_reads_at
 from hourglass.workflow.authoring.comparisons import (
-    find_misread_comparisons,
     has_new_comparison,
     read_condition,
+    refuse_misread_comparisons,
 )
 from hourglass.workflow.authoring.computed_conditions import call_when_function
 from hourglass.workflow.authoring.default_attempts import count_attempts
@@ -88,10 +88,8 @@ def compile_workflow(
     _check_values_per_second(definition)
     for phase, compiled_phase in zip(phases, compiled, strict=True):
         # Later phases inherit a misread test, and their errors would hide this cause.
-        for text in (
-            find_misread_comparisons(phase, phase._stated.written, phases) if rules >= Rules.CHECKED else ()
-        ):
-            raise DefinitionError(f"phase {phase.name!r}: {text}")
+        if rules >= Rules.CHECKED:
+            refuse_misread_comparisons(phase, phases)
         if compiled_phase.trigger_condition:
             _check_condition(phase, decode(phase.trigger_condition, compiled_phase.dependencies), definition)
         if isinstance(phase.when, FixedCondition):

@@ -16,7 +16,11 @@ from typing import Any
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring import published_gates
 from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
-from hourglass.workflow.authoring.comparisons import has_new_comparison, read_condition
+from hourglass.workflow.authoring.comparisons import (
+    has_new_comparison,
+    read_condition,
+    refuse_misread_comparisons,
+)
 from hourglass.workflow.authoring.decisions import build_decision, returned_true
 from hourglass.workflow.authoring.named_phases import READING_METHODS, results_used_by, split_named_phases
 from hourglass.workflow.authoring.phase_lists import (
@@ -171,7 +175,8 @@ def _place(
         # With these terms, the state machine need not wait for the deadline to skip the phase.
         needs += map(requirements.of_test, decided_terms(known))
     if must_run:
-        _require_can_run(phase, possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known))
+        runs = possible & all_hold(need.holds for need in needs) & outcomes.may_hold(known)
+        _require_can_run(phase, runs, earlier)
     if PLANS[phase.phase_type].observes:
         # The state machine does not enforce an observation's gate, and a phase that has one cannot deliver.
         needs = [need for need in needs if not possible.implies(need.holds)]
@@ -190,9 +195,12 @@ def _place(
     return _place_after_decision(phase, terms, own, earlier)
 
 
-def _require_can_run(phase: Phase[Any], runs: Formula) -> None:
+def _require_can_run(phase: Phase[Any], runs: Formula, earlier: Phases) -> None:
     """Raise DefinitionError if the formula under which the phase runs cannot hold."""
     if runs is FALSE:
+        # The contradiction may exist only in how the chain reads a test, in this phase or one before it.
+        for other in (*earlier, phase):
+            refuse_misread_comparisons(other, earlier)
         hint = " A function needs every phase that it names, unless it checks `ctx.has_result`."
         raise DefinitionError(f"phase {phase.name!r} {NEVER_RUNS}{hint if phase._stated.required else ''}")
 
