@@ -8,8 +8,6 @@ from functools import partial
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 
-UNREACHABLE_ADVICE = "Let the node's user search every folder on that path, and check its symbolic links."
-
 
 class CheckStatus(Enum):
     """The outcome of a check."""

@@ -8,9 +8,9 @@ from pathlib import Path
 from agent.journal.reader import JournalState, inspect_journal
 from agent.signer.key_lock import get_lock_time
 from aggregator.config import AggregatorConfig
+from hourglass.checks.node.folders import find_folder_problem
 from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.checks.results import UNREACHABLE_ADVICE, CheckResult, CheckStatus, fails, passes, stops, warns
-from hourglass.common.file_presence import is_folder
+from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import HourglassError, SignerError
 from hourglass.reasons import Reason
@@ -42,17 +42,13 @@ async def check_journal(resources: NodeResources) -> AsyncIterator[CheckResult]:
         return
     path = settings.journal
     folder = path.resolve().parent
-    try:
-        has_folder = is_folder(folder)
-    except OSError as error:
-        yield stops(f"The folder {folder} cannot be reached: {error.strerror}.", advice=UNREACHABLE_ADVICE)
+    if (problem := find_folder_problem(folder, "Create it on a durable disk.")) is not None:
+        yield problem
         return
     unwritable = [
         candidate for candidate in (folder, path) if candidate.exists() and not os.access(candidate, os.W_OK)
     ]
-    if not has_folder:
-        yield stops(f"The folder {folder} does not exist.", advice="Create it on a durable disk.")
-    elif unwritable:
+    if unwritable:
         message = f"This user may not write to {unwritable[0]}."
         yield stops(message, advice="Make the node's user its owner.")
     else:

@@ -12,9 +12,9 @@ from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
 from hourglass.bls.selection import select_backend
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
+from hourglass.checks.node.folders import find_folder_problem
 from hourglass.checks.node.resources import NetworkNodeConfig, NodeResources
-from hourglass.checks.results import UNREACHABLE_ADVICE, CheckResult, CheckStatus, passes, stops, warns
-from hourglass.common.file_presence import is_folder
+from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
@@ -51,14 +51,9 @@ async def check_key_lock_folder(resources: NodeResources) -> AsyncIterator[Check
     if isinstance(settings, AgentConfig) and settings.signer is not None:
         return  # the remote signer holds the keys and their locks
     folder = settings.key_locks
-    try:
-        has_folder = is_folder(folder)
-    except OSError as error:
-        yield stops(f"The folder {folder} cannot be reached: {error.strerror}.", advice=UNREACHABLE_ADVICE)
-        return
-    if not has_folder:
-        advice = "Create or mount one folder for all processes of this machine."
-        yield stops(f"The folder {folder} does not exist.", advice=advice)
+    advice = "Create or mount one folder for all processes of this machine."
+    if (problem := find_folder_problem(folder, advice)) is not None:
+        yield problem
     elif not os.access(folder, os.W_OK | os.X_OK):
         yield stops(f"This user may not write to {folder}.", advice=f"chmod 1777 {folder}")
     else:
