@@ -3,7 +3,7 @@
 import asyncio
 import json
 import os
-import sys
+import subprocess
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 from e2e.test_publish import accepting, author_on
-from support.commands import run
 from support.nodes.account_keys import use_account_key, with_account_key
-from support.released_code import unpack_release
+from support.released_code import released_python, unpack_release
+from support.waiting import TIMEOUT_S
 
 from hourglass.localnet.local_network import LocalNode, OperatorPlan
 from hourglass.runtime.process_group import child_process_group
@@ -75,7 +75,7 @@ async def downgraded(node: LocalNode, source: Path) -> AsyncIterator[tuple[Path,
     log = node.process.log.with_name("old.jsonl")
     with log.open("w") as stderr:
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "hourglass.cli", *command, without_releases(Path(config))),
+            *(released_python(), "-m", "hourglass.cli", *command, without_releases(Path(config))),
             cwd=source,
             env={**os.environ, "PYTHONPATH": str(source)},
             stdout=asyncio.subprocess.PIPE,
@@ -115,7 +115,16 @@ async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_reje
         old_network = "--network", without_releases(network.network_file)
 
         async def old_command(*words: str) -> str:
-            finished = await asyncio.to_thread(run, *words, *old_network, cwd=old, PYTHONPATH=str(old))
+            finished = await asyncio.to_thread(
+                subprocess.run,
+                [released_python(), "-m", "hourglass.cli", *words, *old_network],
+                stdin=subprocess.DEVNULL,
+                cwd=old,
+                env={**os.environ, "COLUMNS": "240", "PYTHONPATH": str(old)},
+                capture_output=True,
+                text=True,
+                timeout=TIMEOUT_S,
+            )
             assert finished.returncode == 0, finished.stdout + finished.stderr
             return finished.stdout
 
