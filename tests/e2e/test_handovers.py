@@ -8,6 +8,7 @@ import asyncio
 import json
 import shutil
 import signal
+import time
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from importlib import resources
@@ -54,8 +55,13 @@ class Service:
 
     async def latest_table(self, site: AvsSite) -> StoredTable:
         key = self.deployment.operator_set_id(self.deployment.config.operator_sets[0])
-        verifier = await VerifierAtBlock.at_head(site.chain, site.verifier("bn254"))
-        return await verifier.require_table(key, await verifier.read_latest_timestamp(key))
+
+        # While anvil mines, it can answer a call at the head block with the next block's state. Nodes read again too.
+        async def read() -> StoredTable | None:
+            verifier = await VerifierAtBlock.at_head(site.chain, site.verifier("bn254"))
+            return await verifier.read_table(key, await verifier.read_latest_timestamp(key))
+
+        return await eventually(read, "the table that the verifier names as its latest")
 
     async def await_handover(self, *ethers: int) -> None:
         """Wait until an aggregator has refreshed a table with these weights, and has handed it over."""
@@ -105,6 +111,14 @@ class Service:
         parties._add_node(name, "agent", settings)
         parties.stack.push_async_callback(parties.nodes[-1].stop, at_once=True)
         await parties.nodes[-1].start(folder=parties.folder)
+        # A new journal signs only attempts that start in a later second, by both the chain's clock and its own.
+        chain = self.deployment.source.chain
+        started_at = max((await chain.agreed_head()).timestamp, int(time.time()))
+
+        async def has_moved_on() -> bool:
+            return (await chain.agreed_head()).timestamp > started_at
+
+        await eventually(has_moved_on, "a block after the agent's start")
 
     async def restart_streams(self) -> None:
         """Start both streams under the latest table, as their schedules would on a later day."""
