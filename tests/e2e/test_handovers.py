@@ -59,7 +59,10 @@ class Service:
         # While anvil mines, it can answer a call at the head block with the next block's state. Nodes read again too.
         async def read() -> StoredTable | None:
             verifier = await VerifierAtBlock.at_head(site.chain, site.verifier("bn254"))
-            return await verifier.read_table(key, await verifier.read_latest_timestamp(key))
+            timestamp = await verifier.read_latest_timestamp(key)
+            table = await verifier.read_table(key, timestamp)
+            assert table is None or table.previous < table.timestamp == timestamp
+            return table
 
         return await eventually(read, "the table that the verifier names as its latest")
 
