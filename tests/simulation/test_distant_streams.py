@@ -99,6 +99,13 @@ def test_count_includes_every_value_when_the_handler_is_slow() -> None:
     run(script, Distances(source_s=0.9))
 
 
+def test_count_grows_by_one_for_each_value_after_a_start_that_waited_for_confirmations() -> None:
+    async def script(network: DistantNetwork) -> None:
+        assert await steps.count_values(network, 10) == (10, 10)
+
+    run(script, Distances(source_s=0.9))
+
+
 def test_tick_count_omits_only_ticks_in_flight_on_a_slow_network() -> None:
     async def script(network: DistantNetwork) -> None:
         assert min(await network.measure(10)) > 1_000

@@ -39,9 +39,9 @@ async def _measure(distances: Distances, operators: int, absent: int, seconds: i
         rows.append(("RPC requests that the stream adds to an agent", f"{requests:,} a day"))
         rows.append(("values continue with every endpoint down", f"{await survive_outage(network)} s"))
     async with run_distant_network(replace(distances, source_s=SLOW_SOURCE_S), operators) as network:
-        await network.measure(seconds)
-        counted = f"{network.count} of {len(network.latencies_ms)} values"
-        rows.append((f"signed count, with a handler that takes {SLOW_SOURCE_S} s", counted))
+        signed, values = await count_values(network, seconds)
+        label = f"signed count, with a handler that takes {SLOW_SOURCE_S} s"
+        rows.append((label, f"{signed} of {values} values"))
     async with run_distant_network(distances, operators, AGE_DAYS * DAY_S) as network:
         label = f"first value after a restart, at {AGE_DAYS} days with {LOG_RANGE}-block log ranges"
         rows.append((label, f"{await restart_aggregator(network):.1f} s"))
@@ -62,6 +62,18 @@ async def count_daily_requests(network: DistantNetwork, seconds: int) -> int:
     counts.clear()
     await asyncio.sleep(seconds)
     return (counts.total() - counts["head"]) * DAY_S // seconds
+
+
+async def count_values(network: DistantNetwork, seconds: int) -> tuple[int, int]:
+    """Return how much the signed count grows in `seconds`, and how many values arrive in that time.
+
+    The stream's first ticks are left out. They can be certified out of order, and a value that a newer one has
+    overtaken is counted but never published.
+    """
+    signed_before = network.count
+    values_before = len(network.latencies_ms)
+    await asyncio.sleep(seconds)
+    return network.count - signed_before, len(network.latencies_ms) - values_before
 
 
 async def survive_outage(network: DistantNetwork) -> int:
