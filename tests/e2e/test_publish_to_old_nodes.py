@@ -3,7 +3,6 @@
 import asyncio
 import json
 import os
-import subprocess
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -12,8 +11,7 @@ import pytest
 import yaml
 from e2e.test_publish import accepting, author_on
 from support.nodes.account_keys import use_account_key, with_account_key
-from support.released_code import released_python, unpack_release
-from support.waiting import TIMEOUT_S
+from support.released_code import released_python, run_released_command, unpack_release
 
 from hourglass.localnet.local_network import LocalNode, OperatorPlan
 from hourglass.runtime.process_group import child_process_group
@@ -115,18 +113,7 @@ async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_reje
         old_network = "--network", without_releases(network.network_file)
 
         async def old_command(*words: str) -> str:
-            finished = await asyncio.to_thread(
-                subprocess.run,
-                [released_python(), "-m", "hourglass.cli", *words, *old_network],
-                stdin=subprocess.DEVNULL,
-                cwd=old,
-                env={**os.environ, "COLUMNS": "240", "PYTHONPATH": str(old)},
-                capture_output=True,
-                text=True,
-                timeout=TIMEOUT_S,
-            )
-            assert finished.returncode == 0, finished.stdout + finished.stderr
-            return finished.stdout
+            return await asyncio.to_thread(run_released_command, old, *words, *old_network)
 
         (author.folder / "every.py").write_text(SOURCE)
         (author.folder / "hourglass.yaml").write_text("workflows: [every.py, workflow.py:ticker]\n")

@@ -1,12 +1,14 @@
 """Runs the code of released versions, taken from Git's history."""
 
 import json
+import os
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
 from support.folders import ROOT
 from support.system_tools import unavailable
+from support.waiting import TIMEOUT_S
 
 RELEASES = tuple(json.loads((ROOT / "hourglass/chain/released/index.json").read_bytes()))
 """The commits of all releases, oldest first. Freezing a release's builds adds it."""
@@ -52,6 +54,21 @@ def run_released(code: Path, program: str, *arguments: str | Path) -> str:
     return subprocess.check_output(
         [released_python(), "-c", check + program, *arguments], cwd=code, text=True
     )
+
+
+def run_released_command(code: Path, *arguments: str | Path) -> str:
+    """Run the unpacked release's `hourglass` command, which must succeed. Return its output."""
+    finished = subprocess.run(
+        [released_python(), "-m", "hourglass.cli", *arguments],
+        stdin=subprocess.DEVNULL,
+        cwd=code,
+        env={**os.environ, "COLUMNS": "240", "PYTHONPATH": str(code)},
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_S,
+    )
+    assert finished.returncode == 0, finished.stdout + finished.stderr
+    return finished.stdout
 
 
 def generate_projects(code: Path, folder: Path) -> list[Path]:

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import subprocess
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import astuple, dataclass, replace
@@ -20,7 +19,7 @@ from support.chain.real_safe import RealSafe
 from support.guides.avs_launch import Launch, changes, join, waits
 from support.guides.avs_operators import make_keystores_cheap
 from support.guides.saved_launches import SavedLaunches
-from support.released_code import released_python, unpack_release
+from support.released_code import run_released, run_released_command, unpack_release
 from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
 
@@ -249,7 +248,7 @@ async def launch(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launc
 
 @dataclass
 class EarlierRelease:
-    """The sources of RELEASE, which run on this environment's packages."""
+    """The sources of RELEASE, which run on the releases' own Python and packages."""
 
     folder: Path
 
@@ -258,23 +257,17 @@ class EarlierRelease:
         folder.mkdir()
         return cls(unpack_release(RELEASE, folder))
 
-    async def python(self, *words: str) -> str:
-        line = [released_python(), *words]
-        ran = await asyncio.to_thread(subprocess.run, line, cwd=self.folder, capture_output=True, text=True)
-        assert ran.returncode == 0, ran.stderr
-        return ran.stdout
-
     async def write_avs_file(self, launch: Launch) -> None:
         """Replace the AVS file with the release's own, for the same chain and accounts."""
         now = launch.settings()
         draft = {name: now[name] for name in ("owner", "guardian", "operators", "aggregators")}
         draft |= {"source": now["chain"], "destination": {}, "strategy": str(STRATEGY), "delay": "30s"}
         code = f"from hourglass.cli.avs.init import Draft; print(Draft(**{draft!r}).text().replace('    {{}}', ''))"
-        launch.file.write_text(await self.python("-c", code))
+        launch.file.write_text(await asyncio.to_thread(run_released, self.folder, code))
 
     async def apply(self, launch: Launch) -> Any:
         words = "avs", "apply", str(launch.file), "-y", "--key", str(launch.file.with_name("owner.key"))
-        return json.loads(await self.python("-m", "hourglass.cli", *words, "-o", "json"))
+        return json.loads(await asyncio.to_thread(run_released_command, self.folder, *words, "-o", "json"))
 
 
 async def launch_with_operators(
