@@ -119,6 +119,12 @@ func (c *chain) setBalance(who common.Address, wei *uint256.Int) {
 	c.state.Finalise(c.config.Rules(header.Number, true, header.Time))
 }
 
+func (c *chain) setCode(who common.Address, code []byte) {
+	c.state.SetCode(who, code, tracing.CodeChangeUnspecified)
+	header := c.head().header
+	c.state.Finalise(c.config.Rules(header.Number, true, header.Time))
+}
+
 func (c *chain) setStorage(who common.Address, slot, value common.Hash) {
 	c.state.SetState(who, slot, value)
 	header := c.head().header

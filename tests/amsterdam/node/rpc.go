@@ -188,6 +188,13 @@ func (c *chain) steer(r *request) (any, error) {
 		}
 		c.setBalance(r.address(0), uint256.MustFromBig(wei))
 		return nil, nil
+	case "anvil_setCode":
+		code, err := hexutil.Decode(r.text(1))
+		if err != nil {
+			return nil, err
+		}
+		c.setCode(r.address(0), code)
+		return nil, nil
 	case "anvil_setStorageAt":
 		c.setStorage(r.address(0), common.HexToHash(r.text(1)), common.HexToHash(r.text(2)))
 		return true, nil
