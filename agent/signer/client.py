@@ -7,6 +7,7 @@ connection is used by one thread at a time.
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
@@ -31,6 +32,7 @@ from agent.signer.wire import (
 )
 from hourglass.certificate.observations import authenticate_observation
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.common.dead_connections import fail_when_dead
 from hourglass.errors import ConfigError, DecodeError, SignerError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.secrets.files import create_tls_context
@@ -39,7 +41,8 @@ from messages.types import Attestation, Observation
 
 MAX_IDLE_CONNECTIONS = 4
 
-Connect = Callable[[], socket.socket]
+Connect = Callable[[float], socket.socket]
+"""Opens a connection within a timeout in seconds."""
 
 
 @dataclass(slots=True)
@@ -203,18 +206,24 @@ class RemoteSigner:
         return response
 
     def _send_and_receive(self, frame: bytes, pooled: socket.socket | None) -> SignerResponse:
+        timeout_s = self._timeout_s
         if pooled is not None:
+            began = time.monotonic()
             try:
-                return self._send_and_receive_on_socket(pooled, frame)
-            except TimeoutError:
-                raise
+                return self._send_and_receive_on_socket(pooled, frame, timeout_s)
             except OSError, EOFError:
-                pass  # the signer may have restarted: retry on a new connection
-        return self._send_and_receive_on_socket(self._connect(), frame)
+                # A restart of the signer or a new address breaks the other idle connections too.
+                self.close()
+                timeout_s -= time.monotonic() - began
+                if timeout_s <= 0:
+                    raise
+        return self._send_and_receive_on_socket(self._connect(timeout_s), frame, timeout_s)
 
-    def _send_and_receive_on_socket(self, connection: socket.socket, frame: bytes) -> SignerResponse:
+    def _send_and_receive_on_socket(
+        self, connection: socket.socket, frame: bytes, timeout_s: float
+    ) -> SignerResponse:
         try:
-            connection.settimeout(self._timeout_s)
+            connection.settimeout(timeout_s)
             connection.sendall(frame)
             response = decode_response(
                 _receive_exactly(connection, frame_length(_receive_exactly(connection, LENGTH_BYTES)))
@@ -247,12 +256,12 @@ def _receive_exactly(connection: socket.socket, length: int) -> bytes:
 def _connector_for(config: RemoteSignerConfig) -> Connect:
     if config.socket is not None:
         path = str(config.socket)
-        return lambda: _connect_unix(path, config.timeout_s)
+        return lambda timeout_s: _connect_unix(path, timeout_s)
     if config.address is None:
         raise ConfigError(Reason.INVALID_CONFIG, "The `signer` setting has neither a socket nor an address.")
     host, port = host_and_port(config.address)
     context = _tls_context(config)
-    return lambda: _connect_tls(host, port, context, config.timeout_s)
+    return lambda timeout_s: _connect_tls(host, port, context, timeout_s)
 
 
 def _connect_unix(path: str, timeout_s: float) -> socket.socket:
@@ -268,6 +277,7 @@ def _connect_unix(path: str, timeout_s: float) -> socket.socket:
 
 def _connect_tls(host: str, port: int, context: ssl.SSLContext, timeout_s: float) -> socket.socket:
     plain = socket.create_connection((host, port), timeout_s)
+    fail_when_dead(plain)
     try:
         return context.wrap_socket(plain, server_hostname=host)
     except OSError:

@@ -4,6 +4,7 @@ The server uses the same hash-to-curve as EigenLayer's contracts. It is not trus
 the configured public key before use.
 """
 
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -17,6 +18,7 @@ from hourglass.bls.signatures import PublicKey, verify
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.cerberus.wire.signer_pb2 import SignGenericRequest, SignGenericResponse
 from hourglass.certificate.certificates import is_same_key
+from hourglass.common.dead_connections import grpc_options_to_fail_when_dead
 from hourglass.common.keccak import keccak
 from hourglass.common.terminal_text import printable
 from hourglass.errors import PointError, SignerError
@@ -93,8 +95,15 @@ class CerberusSigner:
     def _send_request(self, request: bytes) -> bytes:
         call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel.unary_unary(METHOD)
         metadata = (("authorization", self._api_key),) if self._api_key else ()
+        deadline = time.monotonic() + self.timeout_s
         try:
-            return call(request, timeout=self.timeout_s, metadata=metadata)
+            try:
+                return call(request, timeout=self.timeout_s, metadata=metadata)
+            except grpc.RpcError as error:
+                if error.code() is not grpc.StatusCode.UNAVAILABLE:
+                    raise
+            # The connection may have died. Repeating is safe, because a digest has only one BLS signature.
+            return call(request, timeout=max(0.0, deadline - time.monotonic()), metadata=metadata)
         except grpc.RpcError as error:
             # Do not chain the gRPC error: it contains the server's unredacted message.
             reason = Reason.SIGNER_UNREACHABLE if error.code() in UNREACHABLE else Reason.SIGNER_REFUSED
@@ -125,10 +134,11 @@ class CerberusSigner:
 
 
 def _open_channel(config: CerberusConfig) -> grpc.Channel:
+    options = (*OPTIONS, *grpc_options_to_fail_when_dead())
     if config.plaintext:
-        return grpc.insecure_channel(config.address, OPTIONS)
+        return grpc.insecure_channel(config.address, options)
     roots = read_key_file(config.ca_file) if config.ca_file is not None else None
-    return grpc.secure_channel(config.address, grpc.ssl_channel_credentials(roots), OPTIONS)
+    return grpc.secure_channel(config.address, grpc.ssl_channel_credentials(roots), options)
 
 
 def _read_optional_secret(path: Path | None) -> str:

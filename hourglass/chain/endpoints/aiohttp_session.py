@@ -6,9 +6,13 @@ Importing aiohttp takes about 0.2 s, so code that may never send a request impor
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Any, NamedTuple
+from weakref import WeakSet
 
 import aiohttp
+from aiohttp.connector import Connection
+
+from hourglass.common.dead_connections import fail_when_dead
 
 JSON_HEADERS = {"Content-Type": "application/json"}
 
@@ -25,13 +29,38 @@ class HttpResponse(NamedTuple):
 
 
 class ServerDisconnectedError(ConnectionError):
-    """The endpoint closed or reset the connection before the response was complete."""
+    """The connection was closed, was reset or died before the response was complete."""
 
 
 class LibraryError(ConnectionError):
     """An HTTP client error that carries only the exception's name. The original text contains the URL, and possibly an
     API key.
     """
+
+
+class _Connector(aiohttp.TCPConnector):
+    """Makes dead connections fail early, and can stop reusing the present ones."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._reusable = WeakSet[object]()
+        self._retired = WeakSet[object]()
+
+    def retire_connections(self) -> None:
+        """Send no further request on any present connection. Requests in flight continue."""
+        self._retired |= self._reusable
+        self._reusable.clear()
+
+    async def connect(self, *arguments: Any, **options: Any) -> Connection:
+        """Return an idle connection that is not retired, or a new one."""
+        while (connection := await super().connect(*arguments, **options)).protocol in self._retired:
+            connection.close()
+        if connection.protocol not in self._reusable:
+            # A new connection is known to be alive, so its first request may take as long as the caller allows.
+            self._reusable.add(connection.protocol)
+        elif connection.transport is not None:
+            fail_when_dead(connection.transport.get_extra_info("socket"))
+        return connection
 
 
 @dataclass(slots=True)
@@ -49,7 +78,9 @@ class HttpPool:
         """Send a JSON body. Raises OSError, which includes ServerDisconnectedError and LibraryError."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                headers={**JSON_HEADERS, **self.headers}, timeout=aiohttp.ClientTimeout()
+                connector=_Connector(),
+                headers={**JSON_HEADERS, **self.headers},
+                timeout=aiohttp.ClientTimeout(),
             )
         self._in_flight += 1
         try:
@@ -60,10 +91,19 @@ class HttpPool:
                     return HttpResponse(
                         response.status, body, header("Retry-After", ""), header("Location", "")
                     )
+        except ServerDisconnectedError:
+            # A new address or a restart breaks every connection, and the caller retries only once.
+            self.retire_connections()
+            raise
         finally:
             self._in_flight -= 1
             if self._is_closed:
                 await self.close()
+
+    def retire_connections(self) -> None:
+        """Use new connections for later requests. Requests in flight continue."""
+        if self._session is not None and isinstance(self._session.connector, _Connector):
+            self._session.connector.retire_connections()
 
     async def close(self) -> None:
         """Close the connections, now or when the last request in flight ends."""

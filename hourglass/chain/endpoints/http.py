@@ -25,6 +25,7 @@ from hourglass.chain.endpoints.rpc import (
     require_result,
 )
 from hourglass.chain.endpoints.urls import RPC_URL, mask_url, redact_secrets
+from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -41,6 +42,8 @@ REDIRECTS = frozenset({301, 302, 307, 308})
 which RPC endpoints do not accept.
 """
 MAX_REDIRECTS = 5
+REPEATABLE_METHODS = ("eth_", "debug_trace", "txpool_", "web3_")
+"""Prefixes of idempotent methods, which include sending a signed transaction. Those of development chains are not."""
 ACCESS_DENIED_STATUSES = frozenset({401, PAYMENT_REQUIRED, 403, TOO_MANY_REQUESTS})
 """HTTP statuses which mean that the API key is rejected or rate-limited. Other statuses below 500 indicate a problem
 with one request. For example, providers return 400 or 413 if an `eth_getLogs` range is too large.
@@ -76,13 +79,15 @@ class Rpc:
         Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
         """
         payload = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
+        # A request that a batch has failed to deliver gets only the rest of its time.
+        deadline = loop_time() + self.timeout_s
         try:
             batcher = self._batcher if is_batchable(method, parameters) else None
             if batcher is not None:
                 batched = await batcher.submit(payload)
                 if batched is not None:
                     return require_result(method, batched["result"])
-            async with asyncio.timeout(self.timeout_s):
+            async with asyncio.timeout_at(deadline):
                 with nullcontext() if batcher is None else batcher.sending():
                     http_response = await self._post(method, json.dumps(payload).encode("ascii"))
             if self.budget is not None:
@@ -100,6 +105,9 @@ class Rpc:
         except ChainError:
             raise
         except (OSError, TimeoutError, ValueError, RecursionError) as error:
+            if isinstance(error, TimeoutError):
+                # The connection may have died unnoticed, and then the idle ones have too.
+                self.session.retire_connections()
             # The error is not chained, because the HTTP client's errors contain the full URL and possibly an API key.
             name = str(error) if isinstance(error, LibraryError) else type(error).__name__
             detail = f"{mask_url(self.url)}: {name} on {method}."
@@ -130,9 +138,8 @@ class Rpc:
         try:
             return await self._post_once(data)
         except ServerDisconnectedError:
-            # The endpoint closed an idle connection just as it was reused. Our `eth_` requests are idempotent,
-            # including sending a signed transaction. Methods specific to development chains are not.
-            if not method.startswith("eth_"):
+            # An idle connection had died, or the endpoint closed it just as it was reused.
+            if not method.startswith(REPEATABLE_METHODS):
                 raise
             return await self._post_once(data)
 

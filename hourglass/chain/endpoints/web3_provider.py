@@ -26,6 +26,7 @@ from hourglass.chain.endpoints.rpc import (
 from hourglass.chain.endpoints.urls import IPC_SCHEME, RPC_URL, mask_url, socket_path
 from hourglass.chain.transactions.plan import UnsignedTx
 from hourglass.common.bounded_json import require_shallow
+from hourglass.common.dead_connections import fail_when_dead
 from hourglass.errors import ChainError, SignerError
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
@@ -63,7 +64,7 @@ call, and rejects blocks of proof-of-authority chains.
 MESSAGE_TOO_BIG_CODE = 1009
 """The WebSocket close code for a message that exceeds the size limit (RFC 6455, 7.4.1)."""
 PING_S = 20.0
-"""WebSocket ping interval and timeout. Pings are the only way to detect a connection that died without closing."""
+"""WebSocket ping interval and timeout. Only pings detect that an idle connection has died without closing."""
 SILENT_LOGGER = logging.getLogger(f"{__name__}.unheard")
 """A silent logger that replaces the libraries' loggers, which would log URLs and headers containing API keys."""
 SILENT_LOGGER.addHandler(logging.NullHandler())
@@ -408,6 +409,13 @@ class _WebSocket(_EventDrivenProvider, WebSocketProvider):
 
     async def _provider_specific_connect(self) -> None:
         self._ws = await connect(self.endpoint_uri, **self.websocket_kwargs)
+
+    async def socket_recv(self) -> RPCResponse:
+        """Receive a message. Before the first, the connection is new, and a request may take its whole timeout."""
+        response = await super().socket_recv()
+        if self._ws is not None:
+            fail_when_dead(self._ws.transport.get_extra_info("socket"))
+        return response
 
     async def _provider_specific_disconnect(self) -> None:
         if self._ws is not None and self._ws.state is State.OPEN:

@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 from support import samples
 from support.nodes.counting_key import CountingKey
 from support.pacing import skip_time
+from support.servers.forgetful_nat import forgetful_nat
 from support.waiting import TIMEOUT_S, eventually
 
 import agent.signer.server
@@ -299,6 +300,43 @@ async def test_over_tls_both_sides_show_who_they_are(tmp_path: Path) -> None:
     assert await outcome("localhost.pem", "stranger.pem") is Reason.SIGNER_UNREACHABLE
 
 
+async def test_an_agent_signs_although_its_connections_to_the_signer_have_died(tmp_path: Path) -> None:
+    certificate, key = TLS / "localhost.pem", TLS / "localhost.key"
+    listen = settings_of(
+        tmp_path,
+        address="127.0.0.1:0",
+        client_ca_file=certificate,
+        certificate_file=certificate,
+        key_file=key,
+    )
+    signer = Signer(MemoryJournal(), samples.operator_keys(0))
+    async with serve_signer(listen, signer, lambda: float(NOW)) as port, forgetful_nat(port) as nat:
+        config = RemoteSignerConfig(
+            operator=str(ME),
+            address=f"127.0.0.1:{nat.port}",
+            ca_file=certificate,
+            client_certificate_file=certificate,
+            client_key_file=key,
+        )
+        async with client(config) as remote:
+            await asyncio.to_thread(remote.check_freshness, NOW, 0)
+            remote._idle.append(await asyncio.to_thread(remote._connect, TIMEOUT_S))
+            nat.forget()
+            assert await attest(remote, b"a") == samples.attestation(0, b"a")
+            assert len(remote._idle) == 1, "The other dead connection would delay a later request."
+
+
+def test_a_request_on_a_new_connection_gets_only_the_rest_of_its_timeout(monkeypatch) -> None:
+    monkeypatch.setattr("agent.signer.client.time", Mock(monotonic=Mock(side_effect=[100.0, 103.5])))
+    connect = Mock(side_effect=TimeoutError)
+    remote = RemoteSigner(ME, "signer:1", connect, 5.0)
+    remote._idle.append(Mock(recv=Mock(side_effect=TimeoutError)))
+    with pytest.raises(SignerError) as failure:
+        remote.check_freshness(NOW, 0)
+    assert failure.value.reason is Reason.SIGNER_UNREACHABLE
+    connect.assert_called_once_with(1.5)
+
+
 async def test_client_with_another_protocol_gets_an_error_and_affects_no_other(tmp_path: Path) -> None:
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
         await asyncio.to_thread(remote.check_freshness, NOW, 0)
@@ -343,7 +381,7 @@ async def test_a_false_signer_is_not_believed(tmp_path: Path) -> None:
 
     config = asked_by(tmp_path)
     async with await asyncio.start_unix_server(lie, config.socket):
-        remote = RemoteSigner(ME, "signer.sock", lambda: _connected(tmp_path / "signer.sock"), 5.0)
+        remote = RemoteSigner(ME, "signer.sock", lambda _: _connected(tmp_path / "signer.sock"), 5.0)
         asking: tuple[Callable[[], Any], ...] = (
             lambda: remote.attest(ATTEST),
             lambda: remote.observe(samples.unsigned_observation(b"\x01")),

@@ -1,5 +1,6 @@
 """A BLS key in a remote signer: a gRPC server that speaks Cerberus' protocol and shares no code with the client."""
 
+import asyncio
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 from support.closed_port import CLOSED_ADDRESS
 from support.servers.cerberus_server import API_KEY, MCL, PASSWORD, TLS, Cerberus, response, serving
+from support.servers.forgetful_nat import forgetful_nat
 from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.bls.curve import SUBGROUP_ORDER, G1Point, hash_to_g1
@@ -68,6 +70,16 @@ def refusal(config: CerberusConfig) -> SignerError:
     with CerberusSigner.open(config, MCL) as signer, pytest.raises(SignerError) as caught:
         signer.sign(DIGEST)
     return caught.value
+
+
+async def test_a_digest_is_signed_although_the_connection_has_died(
+    cerberus: Cerberus, configure: Configure
+) -> None:
+    async with forgetful_nat(cerberus.port) as nat:
+        with CerberusSigner.open(configure(nat.port), MCL) as signer:
+            await asyncio.to_thread(signer.self_test)
+            nat.forget()
+            assert await asyncio.to_thread(signer.sign, DIGEST) == sign(SECRET, DIGEST, MCL)
 
 
 def test_remote_signature_equals_the_local_keys(cerberus: Cerberus, configure: Configure) -> None:

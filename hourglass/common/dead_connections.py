@@ -1,0 +1,49 @@
+"""Detection of a TCP connection that died without being closed.
+
+That happens when a host's address changes, or when a NAT or a firewall forgets the connection. A request on it gets
+neither a response nor an error, so its caller would wait for the whole timeout while a new connection would work.
+
+The sign of it is that the peer's kernel does not acknowledge sent data. A peer that is only slow acknowledges a request
+at once, unless it has stopped reading and the request exceeds its receive buffer of about 64 KiB. Only Linux can limit
+that wait, with TCP_USER_TIMEOUT. Elsewhere, the request's own timeout applies.
+"""
+
+import socket
+from asyncio.trsock import TransportSocket
+from contextlib import suppress
+
+MAX_UNACKNOWLEDGED_S = 3.0
+"""The limit for requests that are safe to repeat. The peer may have received one whose acknowledgement was lost.
+
+It allows about three retransmissions. The kernel takes up to 0.6 s longer, and the rest of the request's timeout must
+suffice to repeat it. The shortest default timeout is a remote signer's 5 s.
+"""
+GRPC_PING_INTERVAL_S = 2 * 3600
+"""Servers close a connection that is pinged too often, so this is their own default interval."""
+
+
+def fail_when_dead(connection: socket.socket | TransportSocket | None) -> None:
+    """Make an established connection fail once sent data has been unacknowledged for `MAX_UNACKNOWLEDGED_S`.
+
+    Args:
+        connection: The socket, or None, which a TLS transport returns once it is closed.
+    """
+    if connection is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
+        # A socket that has already failed reports that to its next request.
+        with suppress(OSError):
+            connection.setsockopt(
+                socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(MAX_UNACKNOWLEDGED_S * 1000)
+            )
+
+
+def grpc_options_to_fail_when_dead(limit_s: float | None = None) -> tuple[tuple[str, int], ...]:
+    """Return channel options with the effect of `fail_when_dead`, or with another limit.
+
+    Without them, gRPC keeps using a dead connection until the kernel gives it up, after about 15 minutes. It sets
+    TCP_USER_TIMEOUT to the timeout of its pings, but only if pings are enabled.
+    """
+    timeout_s = MAX_UNACKNOWLEDGED_S if limit_s is None else limit_s
+    return (
+        ("grpc.keepalive_time_ms", GRPC_PING_INTERVAL_S * 1000),
+        ("grpc.keepalive_timeout_ms", int(timeout_s * 1000)),
+    )
