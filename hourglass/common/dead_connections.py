@@ -18,8 +18,8 @@ MAX_UNACKNOWLEDGED_S = 3.0
 It allows about three retransmissions. The kernel takes up to 0.6 s longer, and the rest of the request's timeout must
 suffice to repeat it. The shortest default timeout is a remote signer's 5 s.
 """
-GRPC_PING_INTERVAL_S = 2 * 3600
-"""Servers close a connection that is pinged too often, so this is their own default interval."""
+GRPC_NEVER_MS = 2**31 - 2
+"""The longest time that gRPC does not treat as switching an option off. It is almost 25 days."""
 
 
 def fail_when_dead(connection: socket.socket | TransportSocket | None) -> None:
@@ -29,8 +29,8 @@ def fail_when_dead(connection: socket.socket | TransportSocket | None) -> None:
         connection: The socket, or None, which a TLS transport returns once it is closed.
     """
     if connection is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
-        # A socket that has already failed reports that to its next request.
-        with suppress(OSError):
+        # A socket that has already failed reports that to its next request. uvloop raises ValueError for a closed one.
+        with suppress(OSError, ValueError):
             connection.setsockopt(
                 socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(MAX_UNACKNOWLEDGED_S * 1000)
             )
@@ -40,10 +40,13 @@ def grpc_options_to_fail_when_dead(limit_s: float | None = None) -> tuple[tuple[
     """Return channel options with the effect of `fail_when_dead`, or with another limit.
 
     Without them, gRPC keeps using a dead connection until the kernel gives it up, after about 15 minutes. It sets
-    TCP_USER_TIMEOUT to the timeout of its pings, but only if pings are enabled.
+    TCP_USER_TIMEOUT to the timeout of its pings, but only if pings are enabled. No ping may decide anything, because
+    the peer's process answers it, and a single-threaded server that is computing does not.
     """
     timeout_s = MAX_UNACKNOWLEDGED_S if limit_s is None else limit_s
     return (
-        ("grpc.keepalive_time_ms", GRPC_PING_INTERVAL_S * 1000),
+        ("grpc.keepalive_time_ms", GRPC_NEVER_MS),
+        # Enabling the pings also gives those of flow control a timeout, by default of 60 s.
+        ("grpc.http2.ping_timeout_ms", GRPC_NEVER_MS),
         ("grpc.keepalive_timeout_ms", int(timeout_s * 1000)),
     )

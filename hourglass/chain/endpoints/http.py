@@ -5,7 +5,6 @@ import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any
 from urllib.parse import urljoin, urlsplit
 
@@ -16,7 +15,12 @@ from hourglass.chain.endpoints.aiohttp_session import (
     ServerDisconnectedError,
 )
 from hourglass.chain.endpoints.batch_requests import RequestBatcher, is_batchable
-from hourglass.chain.endpoints.provider_errors import PAYMENT_REQUIRED, RESPONSE_TOO_LONG, TOO_MANY_REQUESTS
+from hourglass.chain.endpoints.provider_errors import (
+    PAYMENT_REQUIRED,
+    RESPONSE_TOO_LONG,
+    TOO_MANY_REQUESTS,
+    may_be_caused_by_first_attempt,
+)
 from hourglass.chain.endpoints.rpc import (
     ResponseBudget,
     RpcRefusedError,
@@ -25,7 +29,6 @@ from hourglass.chain.endpoints.rpc import (
     require_result,
 )
 from hourglass.chain.endpoints.urls import RPC_URL, mask_url, redact_secrets
-from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_json import parse_json
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -43,7 +46,9 @@ which RPC endpoints do not accept.
 """
 MAX_REDIRECTS = 5
 REPEATABLE_METHODS = ("eth_", "debug_trace", "txpool_", "web3_")
-"""Prefixes of idempotent methods, which include sending a signed transaction. Those of development chains are not."""
+"""Prefixes of the methods that are repeated on a new connection. Reads and sending a signed transaction are idempotent.
+`eth_sendTransaction` is not, but only development chains receive it.
+"""
 ACCESS_DENIED_STATUSES = frozenset({401, PAYMENT_REQUIRED, 403, TOO_MANY_REQUESTS})
 """HTTP statuses which mean that the API key is rejected or rate-limited. Other statuses below 500 indicate a problem
 with one request. For example, providers return 400 or 413 if an `eth_getLogs` range is too large.
@@ -71,7 +76,7 @@ class Rpc:
         parts = urlsplit(self.url)
         # A batch's response would bypass the budget.
         if self.budget is None and parts.scheme == "http" and not (parts.username or parts.password):
-            self._batcher = RequestBatcher(partial(self.session.post, self.url), self.timeout_s)
+            self._batcher = RequestBatcher(self._post_batch, self.timeout_s)
 
     async def request(self, method: str, *parameters: Any) -> Any:
         """Send a JSON-RPC request and return its result.
@@ -79,15 +84,13 @@ class Rpc:
         Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
         """
         payload = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
-        # A request that a batch has failed to deliver gets only the rest of its time.
-        deadline = loop_time() + self.timeout_s
         try:
             batcher = self._batcher if is_batchable(method, parameters) else None
             if batcher is not None:
                 batched = await batcher.submit(payload)
                 if batched is not None:
                     return require_result(method, batched["result"])
-            async with asyncio.timeout_at(deadline):
+            async with asyncio.timeout(self.timeout_s):
                 with nullcontext() if batcher is None else batcher.sending():
                     http_response = await self._post(method, json.dumps(payload).encode("ascii"))
             if self.budget is not None:
@@ -141,7 +144,17 @@ class Rpc:
             # An idle connection had died, or the endpoint closed it just as it was reused.
             if not method.startswith(REPEATABLE_METHODS):
                 raise
-            return await self._post_once(data)
+            response = await self._post_once(data)
+            if may_be_caused_by_first_attempt(method, (response.body or b"").decode(errors="replace")):
+                raise
+            return response
+
+    async def _post_batch(self, data: bytes) -> HttpResponse:
+        # A batch has only reads. Repeating it here keeps both attempts within the batch's timeout.
+        try:
+            return await self.session.post(self.url, data)
+        except ServerDisconnectedError:
+            return await self.session.post(self.url, data)
 
     async def _post_once(self, data: bytes) -> HttpResponse:
         url = self.url

@@ -120,6 +120,7 @@ ALREADY_KNOWN = (
     "known transaction",
     "existing tx with same hash",
 )
+NONCE_USED_MESSAGES = ("nonce too low", "oldnonce", "old nonce", "nonce is too low", "nonce below")
 MEMPOOL_ERRORS: tuple[tuple[Reason, tuple[str, ...]], ...] = (
     (
         Reason.REPLACEMENT_UNDERPRICED,
@@ -130,7 +131,7 @@ MEMPOOL_ERRORS: tuple[tuple[Reason, tuple[str, ...]], ...] = (
             "could not replace existing",
         ),
     ),
-    (Reason.NONCE_USED, ("nonce too low", "oldnonce", "old nonce", "nonce is too low", "nonce below")),
+    (Reason.NONCE_USED, NONCE_USED_MESSAGES),
     (
         Reason.INSUFFICIENT_FUNDS,
         (
@@ -186,6 +187,14 @@ def mentions(message: str, fragments: Iterable[str]) -> bool:
     """Return True if the message contains one of the lowercase fragments, in any case."""
     lowered = message.lower()
     return any(fragment in lowered for fragment in fragments)
+
+
+def may_be_caused_by_first_attempt(method: str, response: str) -> bool:
+    """Return True if a repeated request may have been rejected only because its first attempt had arrived.
+
+    A sender that believed such a rejection would make the same call again, with the next nonce.
+    """
+    return method == "eth_sendRawTransaction" and mentions(response, NONCE_USED_MESSAGES)
 
 
 def is_already_known(message: str) -> bool:

@@ -14,7 +14,7 @@ from typing import Any
 import aiohttp
 
 from hourglass.chain.endpoints.http import ACCESS_DENIED_STATUSES, FIRST_SERVER_ERROR, MAX_RESPONSE_BYTES
-from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG
+from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG, may_be_caused_by_first_attempt
 from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.chain.endpoints.rpc import (
     ResponseBudget,
@@ -150,11 +150,19 @@ class Web3Requests:
             if not self._is_closed:
                 raise
             if not _is_response_too_large(error):
-                return await self._send(method, parameters)
+                return await self._repeat(method, parameters)
         # An oversized response fails all pending requests. Retry them one at a time, so only the oversized one fails
         # again.
         async with self._retry_lock:
+            return await self._repeat(method, parameters)
+
+    async def _repeat(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
+        try:
             return await self._send(method, parameters)
+        except Web3RPCError as error:
+            if may_be_caused_by_first_attempt(method, str(error.rpc_response)):
+                raise ConnectionError("The connection was lost before the first response.") from None
+            raise
 
     async def _send(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
         # web3.py parses responses itself, without a limit on their depth.

@@ -326,7 +326,7 @@ async def test_an_agent_signs_although_its_connections_to_the_signer_have_died(t
             assert len(remote._idle) == 1, "The other dead connection would delay a later request."
 
 
-def test_a_request_on_a_new_connection_gets_only_the_rest_of_its_timeout(monkeypatch) -> None:
+def test_connecting_again_gets_only_the_rest_of_the_timeout(monkeypatch) -> None:
     monkeypatch.setattr("agent.signer.client.time", Mock(monotonic=Mock(side_effect=[100.0, 103.5])))
     connect = Mock(side_effect=TimeoutError)
     remote = RemoteSigner(ME, "signer:1", connect, 5.0)
