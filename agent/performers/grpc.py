@@ -29,7 +29,6 @@ from agent.performers.reducing import BuiltinReducers
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
 from hourglass.certificate.slots import ContractKind
 from hourglass.common.backoff import Backoff, backoff_s
-from hourglass.common.dead_connections import grpc_options_to_fail_when_dead
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import file_errors
@@ -62,8 +61,6 @@ OPTIONS = (
     ("grpc.max_reconnect_backoff_ms", 2_000),
     ("grpc.use_local_subchannel_pool", 1),
 )
-MAX_UNACKNOWLEDGED_S = 20.0
-"""When a connection counts as dead. Giving it up ends its running tasks, so it must outlast a short outage."""
 
 log = structlog.get_logger(__name__)
 
@@ -327,14 +324,13 @@ def payload_fields(source: PerformerCall | PhasePayload) -> dict[str, Any]:
 
 
 def _open_channel(address: str, ca_file: Path | None) -> grpc.aio.Channel:
-    options = (*OPTIONS, *grpc_options_to_fail_when_dead(MAX_UNACKNOWLEDGED_S))
     if ca_file is None:
-        return grpc.aio.insecure_channel(address, options=options)
+        return grpc.aio.insecure_channel(address, options=OPTIONS)
     with file_errors(ca_file):
         # Validate the file here: gRPC accepts invalid certificates, and then reports every call as unavailable.
         ssl.create_default_context(cafile=ca_file)
         roots = ca_file.read_bytes()
-    return grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(roots), options=options)
+    return grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(roots), options=OPTIONS)
 
 
 class _ChannelClosedError(Exception):

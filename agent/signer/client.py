@@ -208,6 +208,7 @@ class RemoteSigner:
     def _send_and_receive(self, frame: bytes, pooled: socket.socket | None) -> SignerResponse:
         timeout_s = self._timeout_s
         if pooled is not None:
+            fail_when_dead(pooled)
             began = time.monotonic()
             try:
                 return self._send_and_receive_on_socket(pooled, frame, timeout_s)
@@ -277,7 +278,6 @@ def _connect_unix(path: str, timeout_s: float) -> socket.socket:
 
 def _connect_tls(host: str, port: int, context: ssl.SSLContext, timeout_s: float) -> socket.socket:
     plain = socket.create_connection((host, port), timeout_s)
-    fail_when_dead(plain)
     try:
         return context.wrap_socket(plain, server_hostname=host)
     except OSError:

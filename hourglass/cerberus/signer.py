@@ -39,6 +39,8 @@ OPTIONS = (
     # A separate channel, so that it never reuses a TLS session with other credentials.
     ("grpc.use_local_subchannel_pool", 1),
 )
+RETRY_PAUSES_S = (0.02, 0.1)
+"""gRPC reports a failed connection before it stops using it, so an immediate retry can fail on the same one."""
 TEST_DIGEST = bytes(keccak(b"Hourglass Workflow asks a remote signer for its first signature."))
 """A test digest that is signed at startup. It cannot collide with a certificate digest."""
 MAX_LOGGED_CHARACTERS = 200
@@ -93,23 +95,28 @@ class CerberusSigner:
         return signature
 
     def _send_request(self, request: bytes) -> bytes:
-        call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel.unary_unary(METHOD)
-        metadata = (("authorization", self._api_key),) if self._api_key else ()
-        deadline = time.monotonic() + self.timeout_s
         try:
-            try:
-                return call(request, timeout=self.timeout_s, metadata=metadata)
-            except grpc.RpcError as error:
-                if error.code() is not grpc.StatusCode.UNAVAILABLE:
-                    raise
-            # The connection may have died. Repeating is safe, because a digest has only one BLS signature.
-            return call(request, timeout=max(0.0, deadline - time.monotonic()), metadata=metadata)
+            return self._call_with_retries(request)
         except grpc.RpcError as error:
             # Do not chain the gRPC error: it contains the server's unredacted message.
             reason = Reason.SIGNER_UNREACHABLE if error.code() in UNREACHABLE else Reason.SIGNER_REFUSED
             raise self._signer_error(
                 reason, f"{error.code().name}, {self._sanitize(error.details() or '')}"
             ) from None
+
+    def _call_with_retries(self, request: bytes) -> bytes:
+        """Repeat a request whose connection has failed. That is safe, because a digest has only one BLS signature."""
+        call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channel.unary_unary(METHOD)
+        metadata = (("authorization", self._api_key),) if self._api_key else ()
+        deadline = time.monotonic() + self.timeout_s
+        for pause_s in RETRY_PAUSES_S:
+            try:
+                return call(request, timeout=deadline - time.monotonic(), metadata=metadata)
+            except grpc.RpcError as error:
+                if error.code() is not grpc.StatusCode.UNAVAILABLE or time.monotonic() + pause_s >= deadline:
+                    raise
+            time.sleep(pause_s)
+        return call(request, timeout=deadline - time.monotonic(), metadata=metadata)
 
     def _parse_signature(self, response: bytes) -> G1Point:
         try:

@@ -3,8 +3,11 @@
 import asyncio
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
+import grpc
 import pytest
 from structlog.testing import capture_logs
 from support.closed_port import CLOSED_ADDRESS
@@ -80,6 +83,18 @@ async def test_a_digest_is_signed_although_the_connection_has_died(
             await asyncio.to_thread(signer.self_test)
             nat.forget()
             assert await asyncio.to_thread(signer.sign, DIGEST) == sign(SECRET, DIGEST, MCL)
+
+
+def test_a_retry_that_meets_the_same_dead_connection_is_repeated(
+    cerberus: Cerberus, configure: Configure
+) -> None:
+    broken = grpc.RpcError()
+    broken.code = lambda: grpc.StatusCode.UNAVAILABLE
+    expected = sign(SECRET, DIGEST, MCL)
+    channel = Mock()
+    channel.unary_unary.return_value.side_effect = [broken, broken, response(expected.to_bytes())]
+    with CerberusSigner.open(configure(cerberus.port), MCL) as signer:
+        assert replace(signer, _channel=channel).sign(DIGEST) == expected
 
 
 def test_remote_signature_equals_the_local_keys(cerberus: Cerberus, configure: Configure) -> None:
