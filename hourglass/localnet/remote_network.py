@@ -40,6 +40,8 @@ API_PORT = 9000
 AGENTS_PORT = 9100
 """The port of the first agent's API on one machine."""
 OBSERVER = "observer-console"
+ANNOUNCEMENT_INTERVAL_S = 3
+"""How often agents look for a new release. The default of two minutes saves RPC requests, which cost nothing here."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +159,12 @@ class _Writer:
         if self.plan.accept_releases:
             user = {"address": str(self.network.deployment.admin.address), "delay_s": 0}
             index = {} if self.plan.index is None else {"index": self.plan.index}
-            settings["releases"] = {"directory": str(node_state / "releases"), "creators": [user], **index}
+            settings["releases"] = {
+                "directory": str(node_state / "releases"),
+                "creators": [user],
+                "poll_interval_s": ANNOUNCEMENT_INTERVAL_S,
+                **index,
+            }
         settings |= keys.write(node, self.network.deployment) | self._api_settings(
             AGENTS_PORT, self.network.operators, name
         )

@@ -64,7 +64,9 @@ class Operator:
         config = yaml.safe_load(text.replace("/etc/hourglass/", "/etc/hourglass/secrets/"))
         assert "operator_key" not in config
         config["releases"].pop("index", None)  # a folder that only the Compose agents mount
-        del config["journal"], config["workflows"], config["releases"]["creators"][0]["delay_s"]
+        del config["journal"], config["workflows"]
+        # The chart's agents keep the production timing, which a test network shortens.
+        del config["releases"]["poll_interval_s"], config["releases"]["creators"][0]["delay_s"]
         repository, tag = AGENT_IMAGE.split(":")
         image = {"repository": repository, "tag": tag, "pullPolicy": "Never"}
         return cls(cluster, name, {"secrets": [name], "config": config, "image": image})

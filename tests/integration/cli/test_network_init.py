@@ -12,7 +12,10 @@ import pytest
 from support.commands import run
 from support.waiting import eventually
 
+from agent.config import AgentConfig
+from agent.releases.polling import announcement_interval_s
 from hourglass.localnet.anvil import Anvil
+from hourglass.settings.loading import load_settings
 
 ORACLE = Path(__file__).parents[3] / "examples" / "price_oracle" / "workflow.py"
 GREETING = """
@@ -56,6 +59,20 @@ async def test_an_operator_with_a_key_of_its_own_is_let_in_and_nothing_else_chan
     after = users.read_text()
     assert key in after
     assert len(after.splitlines()) == len(before.splitlines())
+
+
+@pytest.mark.processes
+async def test_agents_that_accept_releases_notice_one_within_three_seconds(tmp_path: Path) -> None:
+    async with Anvil.start() as anvil:
+        made = run(
+            *("network", "init", "network", "--chain-url", anvil.rpc_url, "--workflow", f"{ORACLE}:quick"),
+            *("--operators", "1", "--accept-releases"),
+            cwd=tmp_path,
+        )
+    assert made.returncode == 0, made.stderr
+    agent = load_settings(tmp_path / "network" / "operator-1" / "agent.yaml", AgentConfig)
+    assert agent.releases is not None
+    assert announcement_interval_s(agent.releases, agent.chain.poll_interval_s) == 3
 
 
 # This network has fixed ports, so no other file may use the defaults of `network init`.
