@@ -223,5 +223,7 @@ async def test_a_request_that_is_unsafe_to_repeat_fails_on_a_dead_connection() -
 async def test_a_slow_endpoint_keeps_its_connection(scheme: str) -> None:
     # Real time: the slow response is the injected fault.
     async with endpoint(lambda: asyncio.sleep(3 * MAX_UNACKNOWLEDGED_S)) as nat, connect(scheme, nat) as rpc:
+        # The limit applies only to a connection that is used again.
+        await rpc.request("eth_chainId")
         assert await rpc.request("eth_call", {}, "latest") == "eth_call"
         assert len(nat.clients) == 1
