@@ -96,7 +96,7 @@ bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and g
 	$(BIN)/hourglass bench sandbox
 	$(BIN)/hourglass bench releases
 
-soak: ## Run the checks that take too long for CI (3 to 5 hours on two cores); SEEDS, SECONDS_TO_RUN and INPUTS extend it
+soak: ## Run the checks that take too long for CI (3 to 7 hours on two cores); SEEDS, SECONDS_TO_RUN and INPUTS extend it
 	+@$(MAKE) --no-print-directory -j 4 ready
 	+-@$(MAKE) --no-print-directory .setup/geth
 	PYTHONPATH=tests $(BIN)/python -m soak
