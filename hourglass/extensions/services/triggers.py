@@ -9,6 +9,7 @@ from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
     ScheduleOverview,
     Schedules,
+    StartOccurrence,
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.skips import skips_for_free
@@ -112,12 +113,12 @@ async def read_trigger(
         latest.workflow_id, schedule.schedule
     )
     trigger = Trigger(schedule, is_trusted)
-    skipping = _find_skipping_timer(schedule)
     match schedule.kind:
         case ScheduleKind.TIMED:
             at = schedule.due_at or schedule.next_at
             if at is None or at > now:
                 return trigger
+            skipping = _find_skipping_timer(schedule)
             occurrence = Occurrence(
                 schedule.schedule, at if skipping is None else last_occurrence(skipping, now)
             )
@@ -142,13 +143,22 @@ async def read_trigger(
         return trigger if ready.is_over else replace(trigger, due=due, refusal=ready.detail)
     if any(run.state.execution_id == ready.restarted and find_permanent_errors(reports, run) for run in runs):
         return trigger
-    if (last := next((run for run in runs if run.state.initiator == schedule.schedule), None)) is None:
-        return replace(trigger, due=due)
-    # An occurrence that waited for an execution, or restarts one, has been possible only since that execution ended.
-    since: int | None = max(due.since, _end_of(last, now))
-    if skipping is not None and ready.restarted is None:
-        since = _find_owed_since(skipping, due.since, last, now)
+    since = _find_possible_since(schedule, ready, due.since, runs, now)
     return trigger if since is None else replace(trigger, due=replace(due, since=since))
+
+
+def _find_possible_since(
+    schedule: ScheduleOverview, start: StartOccurrence, due_at: int, runs: Sequence[Run], now: int
+) -> int | None:
+    """Return since when a timer's start has been possible, or None if aggregators owe it no transaction."""
+    last = next((run for run in runs if run.state.initiator == schedule.schedule), None)
+    if last is None:
+        return due_at
+    skipping = _find_skipping_timer(schedule)
+    if skipping is not None and start.restarted is None:
+        return _find_owed_since(skipping, due_at, last, now)
+    # An occurrence that waited for an execution, or restarts one, has been possible only since that execution ended.
+    return max(due_at, _end_of(last, now))
 
 
 def _find_owed_since(timing: Schedule, first_due_at: int, last: Run, now: int) -> int | None:
