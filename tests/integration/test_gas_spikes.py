@@ -187,6 +187,26 @@ async def test_falling_market_leaves_enough_gas_to_invalidate_the_old_price(serv
     assert relayer.alerts == {"FeedHalted", "HaltUnaffordable"}
 
 
+async def test_gas_show_warns_if_a_reserve_is_too_low_or_takes_the_whole_balance(service: Service) -> None:
+    async def read_warnings(command: str) -> str:
+        return " ".join((await service.run(f"gas {command}")).stderr.split())
+
+    feed = await template_feed(service)
+    await fund(feed, deposit=0.5, per_day=0.02)
+    await service.command(f"gas cover {feed.address} --reserve 0.25")
+    assert "reserve" not in await read_warnings("show")
+
+    await service.command("gas withdraw 0.25")
+    warnings = await read_warnings("show")
+    assert "The whole balance is reserved" in warnings
+    assert f"`hourglass gas deposit ETHER --chain {service.anvil.chain_id}`" in warnings
+
+    await service.command(f"gas cover {feed.address} --reserve 0.001")
+    warnings = await read_warnings("show")
+    assert f"The reserve for {feed.address} on chain {service.anvil.chain_id} holds 0.001 ETH" in warnings
+    assert "whole balance" not in warnings
+
+
 async def test_a_released_deposit_keeps_paying_and_gains_a_reserve_when_it_moves(service: Service) -> None:
     relayer, world = await Relayer(await template_feed(service)).start_day(), service.world
     assert await relayer.certify(PRICE, gwei=1) is None

@@ -21,7 +21,7 @@ from support.chain.shared_chain import SharedChain, evm
 from support.chain.transactions import transact
 from support.folders import ROOT
 from support.guides.pages import blocks
-from typer.testing import CliRunner
+from typer.testing import CliRunner, Result
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
@@ -127,11 +127,14 @@ class Service:
     def third_party(self) -> Address:
         return self.anvil.accounts[7].address
 
-    async def command(self, line: str) -> Any:
+    async def run(self, line: str) -> Result:
         words = *shlex.split(line, comments=True), "--network", str(self.folder.with_name("network.yaml"))
         ran = await asyncio.to_thread(CliRunner().invoke, app, [*words, "-o", "json"], catch_exceptions=False)
         assert ran.exit_code == 0, ran.output
-        return json.loads(ran.stdout)
+        return ran
+
+    async def command(self, line: str) -> Any:
+        return json.loads((await self.run(line)).stdout)
 
     async def deploy(self, template: str, file: str = "workflow.py") -> None:
         write_project(self.folder, template)

@@ -1,12 +1,14 @@
 """`hourglass gas`: manages the deposit that reimburses feed updates and destination-chain deliveries."""
 
 import math
+from collections.abc import Iterable, Mapping
 from typing import Annotated, Any
 
 import typer
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GasDeposits, Relayers, can_have_reserve
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.reading.scan_cache import narrow_range_of
 from hourglass.cli.common.amounts import parse_ether_to_wei
@@ -228,7 +230,34 @@ def _parse_relayers(given: list[str]) -> Relayers:
     return Relayers(tuple(dict.fromkeys(map(parse_address_argument, texts))))
 
 
+async def _read_reserves(
+    deposits: GasDeposits, sponsor: Address, targets: Iterable[Address]
+) -> dict[Address, GasReserve]:
+    """Return the reserves of the targets that have one, and an empty one for each that could have one."""
+    reserves = {}
+    for address in targets:
+        reserve = await deposits.reserve(sponsor, address)
+        if reserve.size or (deposits.has_reserves and await can_have_reserve(deposits.chain, address)):
+            reserves[address] = reserve
+    return reserves
+
+
+async def _warn_about_reserves(
+    deposits: GasDeposits, sponsor: Address, balance_wei: int, reserves: Mapping[Address, GasReserve]
+) -> None:
+    """Warn if a feed's reserve is too low for a halt, or if the reserves leave nothing for ordinary updates."""
+    for feed, reserve in reserves.items():
+        if problem := await deposits.explain_low_reserve(sponsor, feed, reserve.keys):
+            print_warning(problem)
+    if any(0 < balance_wei <= reserve.all_reserves for reserve in reserves.values()):
+        print_warning(
+            "The whole balance is reserved, so ordinary updates are not paid. Run "
+            f"`hourglass gas deposit ETHER --chain {deposits.chain.chain_id}`."
+        )
+
+
 async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
+    """Print a sponsor's deposit, and then warn about whatever keeps it from paying as intended."""
     with show_progress("Reading the gas deposit"):
         deposits = await find_own_deposits(chain, sponsor)
         earlier = [
@@ -240,12 +269,7 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             0 if deposits.is_current else (await GasDeposits(chain, deposits.block).account(sponsor)).balance
         )
         targets = await deposits.targets(sponsor)
-        reserves = {
-            address: reserve
-            for address in targets
-            if (reserve := await deposits.reserve(sponsor, address)).size
-            or (deposits.has_reserves and await can_have_reserve(chain, address))
-        }
+        reserves = await _read_reserves(deposits, sponsor, targets)
     fields: dict[str, Any] = {
         "chain id": chain.chain_id,
         "account": str(sponsor),
@@ -268,9 +292,8 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         fields["reserves"] = "; ".join(fields["reserves"]) or "none"
     show_record(output, fields)
     chain_option = f"--chain {chain.chain_id}"
-    if (
-        earlier_wei := sum(earlier_account.balance for earlier_account in earlier)
-    ) or not deposits.is_current:
+    earlier_wei = sum(earlier_account.balance for earlier_account in earlier)
+    if earlier_wei or not deposits.is_current:
         print_warning(
             f"An earlier release's contract holds {ETHER.format_amount(earlier_wei)}. `hourglass doctor` names "
             f"what it lacks. Its owner should run `hourglass gas move {chain_option}`."
@@ -282,14 +305,7 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             f"`hourglass gas move {chain_option}` has finished."
         )
     if account.per_day:
-        for feed, reserve in reserves.items():
-            if problem := await deposits.explain_low_reserve(sponsor, feed, reserve.keys):
-                print_warning(problem)
-        if any(0 < account.balance <= reserve.all_reserves for reserve in reserves.values()):
-            print_warning(
-                "The whole balance is reserved, so ordinary updates are not paid. Run "
-                f"`hourglass gas deposit ETHER {chain_option}`."
-            )
+        await _warn_about_reserves(deposits, sponsor, account.balance, reserves)
     steps = {"deposit ETHER": account.balance, "limit ETHER": account.per_day, "cover TARGET": len(targets)}
     if missing := [
         f"`hourglass gas {command} {chain_option}`" for command, is_done in steps.items() if not is_done
