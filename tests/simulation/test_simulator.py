@@ -256,7 +256,7 @@ def test_violation_is_minimized_and_reported_with_its_reproduction_command(
     monkeypatch.setattr(InvariantChecker, "check_new_blocks", stricter)
     plan = LIGHT
     # Few seeds violate the stricter rule, so the search begins with one that is known to.
-    seed = next(seed for seed in range(52, 250) if not simulate(plan, seed).ok)
+    seed = next(seed for seed in range(138, 250) if not simulate(plan, seed).ok)
     shortened = []
 
     def record(outcome):
